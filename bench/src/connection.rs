@@ -24,16 +24,16 @@ impl Connection {
     pub(crate) fn open(broker: &str) -> Result<Self> {
         let writer = TcpStream::connect(broker).with_context(|| format!("connect to {broker}"))?;
         writer.set_nodelay(true)?;
-        Self::over(writer)
+        Self::from_stream(writer)
     }
 
     /// Takes a connection that exists.
-    pub(crate) fn over(writer: TcpStream) -> Result<Self> {
+    pub(crate) fn from_stream(writer: TcpStream) -> Result<Self> {
         Ok(Self::with_transport(Box::new(writer.try_clone()?), writer))
     }
 
     /// Takes a TLS connection, which cannot be [split](Self::split).
-    pub(crate) fn over_tls(
+    pub(crate) fn from_tls_stream(
         stream: rustls::StreamOwned<rustls::ClientConnection, TcpStream>,
     ) -> Result<Self> {
         let socket = stream.sock.try_clone()?;
@@ -51,7 +51,7 @@ impl Connection {
     }
 
     /// Sends a request and waits for its response.
-    pub(crate) fn ask<R: Request>(&mut self, request: &R, version: i16) -> Result<R::Response> {
+    pub(crate) fn call<R: Request>(&mut self, request: &R, version: i16) -> Result<R::Response> {
         self.correlation_id += 1;
         let frame = frame::request(request, version, self.correlation_id, None)?;
         self.reader.get_mut().write_all(&frame.into_bytes())?;

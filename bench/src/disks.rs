@@ -5,7 +5,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use anyhow::Result;
-use e2e::cluster::{Cluster, Machine, Product, Spec};
+use e2e::cluster::{Cluster, ClusterSpec, Machine, Product};
 
 /// How many brokers there are, all of them controllers.
 pub(crate) const BROKERS: i32 = 3;
@@ -13,9 +13,9 @@ pub(crate) const BROKERS: i32 = 3;
 const BLOCK_BYTES: u64 = 512;
 
 /// Starts them, with their disks in `folder`.
-pub(crate) fn launch(product: Product, folder: &Path, settings: Vec<String>) -> Result<Cluster> {
-    let machine = |id| Machine { data: disk(folder, id), boot_id: None };
-    Cluster::launch(Spec {
+pub(crate) fn launch(product: Product, dir: &Path, settings: Vec<String>) -> Result<Cluster> {
+    let machine = |id| Machine { data_dir: data_dir(dir, id), boot_id: None };
+    Cluster::launch(ClusterSpec {
         count: BROKERS,
         product,
         network: None,
@@ -26,15 +26,15 @@ pub(crate) fn launch(product: Product, folder: &Path, settings: Vec<String>) -> 
 }
 
 /// The disk of broker `id`.
-pub(crate) fn disk(folder: &Path, id: i32) -> PathBuf {
-    folder.join(format!("data-{id}"))
+pub(crate) fn data_dir(dir: &Path, id: i32) -> PathBuf {
+    dir.join(format!("data-{id}"))
 }
 
 /// Bytes that a topic's logs take of all disks together, as `du` counts them. Fails when a file goes meanwhile.
-pub(crate) fn bytes_of(folder: &Path, topic: &str) -> io::Result<u64> {
+pub(crate) fn disk_usage(dir: &Path, topic: &str) -> io::Result<u64> {
     let mut bytes = 0;
     for id in 1..=BROKERS {
-        for log in std::fs::read_dir(disk(folder, id))? {
+        for log in std::fs::read_dir(data_dir(dir, id))? {
             let log = log?;
             let name = log.file_name();
             let partition = name.to_str().and_then(|name| name.strip_prefix(topic));

@@ -13,9 +13,11 @@ use bytes::Bytes;
 use hdrhistogram::Histogram;
 
 use crate::connection::Connection;
-use crate::load::{FETCH_VERSION, Led, Target, check_produced, fetch_request, produce_frame};
+use crate::load::{
+    Assignment, FETCH_VERSION, Target, check_produced, fetch_request, produce_frame,
+};
 use crate::payload::{self, Template};
-use crate::server::{Cost, Meter};
+use crate::usage::{Cost, Meter};
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
@@ -39,7 +41,7 @@ pub(crate) struct Args {
 }
 
 #[derive(Clone, Debug, serde::Serialize)]
-pub(crate) struct Measured {
+pub(crate) struct LatencyStats {
     pub(crate) records: u64,
     pub(crate) p50_ms: f64,
     pub(crate) p99_ms: f64,
@@ -49,65 +51,66 @@ pub(crate) struct Measured {
     pub(crate) cost: Cost,
 }
 
-pub(crate) fn run(args: &Args) -> Result<Measured> {
+pub(crate) fn run(args: &Args) -> Result<LatencyStats> {
     let epoch = Instant::now();
     let batches = args.rate * (args.seconds + args.warm_up) / args.batch_records;
-    let skipped = args.rate * args.warm_up / args.batch_records * args.batch_records;
-    let every_ns = 1_000_000_000 / args.rate;
+    let warm_up_records = args.rate * args.warm_up / args.batch_records * args.batch_records;
+    let interval_ns = 1_000_000_000 / args.rate;
     let leaders = args.target.leaders()?;
     let partitions = u64::from(args.target.partitions.unsigned_abs());
     let partition_of = |number: u64| i32::try_from(number % partitions).unwrap_or(0);
     let (histogram, cost) = std::thread::scope(|scope| -> Result<_> {
-        let (mut senders, mut acknowledging, mut consuming) = (BTreeMap::new(), vec![], vec![]);
-        for (place, led) in leaders.iter().enumerate() {
-            let (mut receiver, sender) = Connection::open(&led.broker)?.split();
-            let is_here = |number: &u64| led.partitions.contains(&partition_of(*number));
-            let count = (0..batches).filter(is_here).count();
-            acknowledging.push(scope.spawn(move || -> Result<()> {
+        let (mut senders, mut ack_readers, mut consumers) = (BTreeMap::new(), vec![], vec![]);
+        for (index, leader) in leaders.iter().enumerate() {
+            let (mut receiver, sender) = Connection::open(&leader.broker)?.split();
+            let is_on_leader = |number: &u64| leader.partitions.contains(&partition_of(*number));
+            let count = (0..batches).filter(is_on_leader).count();
+            ack_readers.push(scope.spawn(move || -> Result<()> {
                 (0..count).try_for_each(|_| check_produced(receiver.receive()?))
             }));
-            let consumer = Connection::open(&led.broker)?;
-            let wanted = Wanted { epoch, total: count as u64 * args.batch_records, skipped };
-            consuming.push(scope.spawn(move || consume(args, consumer, led, wanted)));
-            senders.insert(place, sender);
+            let consumer = Connection::open(&leader.broker)?;
+            let plan =
+                ConsumePlan { epoch, total: count as u64 * args.batch_records, warm_up_records };
+            consumers.push(scope.spawn(move || consume(args, consumer, leader, plan)));
+            senders.insert(index, sender);
         }
-        let of = |partition: i32| {
-            leaders.iter().position(|led| led.partitions.contains(&partition)).unwrap_or(0)
+        let leader_index = |partition: i32| {
+            leaders.iter().position(|leader| leader.partitions.contains(&partition)).unwrap_or(0)
         };
         let mut template = Template::new(usize::try_from(args.batch_records)?, args.record_bytes);
         let mut meter = None;
         for number in 0..batches {
             let first = number * args.batch_records;
-            if first == skipped {
+            if first == warm_up_records {
                 meter = Some(Meter::start(&args.target.pids)?);
             }
             // Sent when the last of them is due: the first has waited, and that counts.
-            let due = Duration::from_nanos((first + args.batch_records - 1) * every_ns);
-            if let Some(early) = due.checked_sub(epoch.elapsed()) {
-                std::thread::sleep(early);
+            let due = Duration::from_nanos((first + args.batch_records - 1) * interval_ns);
+            if let Some(wait) = due.checked_sub(epoch.elapsed()) {
+                std::thread::sleep(wait);
             }
-            let batch = template.stamp(0, first, first * every_ns, every_ns);
+            let batch = template.stamp(0, first, first * interval_ns, interval_ns);
             let partition = partition_of(number);
             let batch = Bytes::copy_from_slice(batch);
-            let sender = senders.get_mut(&of(partition)).context("somebody leads it")?;
+            let sender = senders.get_mut(&leader_index(partition)).context("somebody leads it")?;
             sender.write_all(&produce_frame(&args.target.topic, partition, batch)?)?;
         }
-        for one in acknowledging {
-            one.join().expect("a receiver does not panic")?;
+        for thread in ack_readers {
+            thread.join().expect("a receiver does not panic")?;
         }
         let mut histogram = histogram()?;
-        for one in consuming {
-            histogram.add(one.join().expect("a consumer does not panic")?)?;
+        for thread in consumers {
+            histogram.add(thread.join().expect("a consumer does not panic")?)?;
         }
         Ok((histogram, meter.context("nothing was measured")?.stop()?))
     })?;
-    let at = |quantile| histogram.value_at_quantile(quantile) as f64 / 1e6;
+    let quantile_ms = |quantile| histogram.value_at_quantile(quantile) as f64 / 1e6;
     let records = histogram.len();
-    Ok(Measured {
+    Ok(LatencyStats {
         records,
-        p50_ms: at(0.5),
-        p99_ms: at(0.99),
-        p99_9_ms: at(0.999),
+        p50_ms: quantile_ms(0.5),
+        p99_ms: quantile_ms(0.99),
+        p99_9_ms: quantile_ms(0.999),
         max_ms: histogram.max() as f64 / 1e6,
         cost,
     })
@@ -119,47 +122,48 @@ fn histogram() -> Result<Histogram<u64>> {
 
 /// How many records are to come, and those that do not count yet.
 #[derive(Clone, Copy)]
-struct Wanted {
+struct ConsumePlan {
     epoch: Instant,
     total: u64,
-    skipped: u64,
+    warm_up_records: u64,
 }
 
 /// Reads until all records of one leader came; every one is checked to come once and in order.
 fn consume(
     args: &Args,
     mut connection: Connection,
-    led: &Led,
-    wanted: Wanted,
+    leader: &Assignment,
+    plan: ConsumePlan,
 ) -> Result<Histogram<u64>> {
-    let Wanted { epoch, total, skipped } = wanted;
+    let ConsumePlan { epoch, total, warm_up_records } = plan;
     let mut histogram = histogram()?;
-    let mut next: BTreeMap<i32, i64> = led.partitions.iter().map(|at| (*at, 0)).collect();
-    let mut seen_last: BTreeMap<i32, u64> = BTreeMap::new();
+    let mut next_offsets: BTreeMap<i32, i64> =
+        leader.partitions.iter().map(|partition| (*partition, 0)).collect();
+    let mut last_sequences: BTreeMap<i32, u64> = BTreeMap::new();
     let mut count = 0;
     while count < total {
-        let request = fetch_request(&args.target.topic, &next, 1 << 20);
-        let response = connection.ask(&request, FETCH_VERSION)?;
+        let request = fetch_request(&args.target.topic, &next_offsets, 1 << 20);
+        let response = connection.call(&request, FETCH_VERSION)?;
         let now = u64::try_from(epoch.elapsed().as_nanos())?;
         for partition in response.responses.into_iter().flat_map(|topic| topic.partitions) {
             ensure!(partition.error_code == 0, "fetch: error {}", partition.error_code);
             let index = partition.partition_index;
             let chunk = partition.records.unwrap_or_default().into_bytes();
-            let from = next[&index];
+            let from = next_offsets[&index];
             let mut in_order = true;
-            let end = payload::read(&chunk, false, |seen| {
-                if seen.offset >= from {
-                    let last = seen_last.insert(index, seen.sequence);
-                    in_order &= last.is_none_or(|last| last < seen.sequence);
+            let end = payload::read(&chunk, false, |record| {
+                if record.offset >= from {
+                    let last = last_sequences.insert(index, record.sequence);
+                    in_order &= last.is_none_or(|last| last < record.sequence);
                     count += 1;
-                    if seen.sequence >= skipped {
-                        histogram.saturating_record(now.saturating_sub(seen.due_ns).max(1_000));
+                    if record.sequence >= warm_up_records {
+                        histogram.saturating_record(now.saturating_sub(record.due_ns).max(1_000));
                     }
                 }
             })?;
             ensure!(in_order, "partition {index}: a record came twice, or after a later one");
             if end >= 0 {
-                next.insert(index, end);
+                next_offsets.insert(index, end);
             }
         }
     }

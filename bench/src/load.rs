@@ -20,16 +20,16 @@ use wire::{
 
 use crate::connection::Connection;
 use crate::payload::{self, Template};
-use crate::server::{Cost, Meter};
+use crate::usage::{Cost, Meter};
 
 /// Versions that every broker of the comparison speaks.
 pub(crate) const PRODUCE_VERSION: i16 = 9;
 pub(crate) const FETCH_VERSION: i16 = 12;
 const METADATA_VERSION: i16 = 9;
 /// How often a broker is asked, a hundred times a second, until it serves.
-const ANSWERS_ASKED_FOR: usize = 3_000;
+const POLL_ATTEMPTS_MAX: usize = 3_000;
 /// How often nothing new may come, each time after half a second: what is in a bucket takes a while.
-const IDLE_MAX: usize = 60;
+const EMPTY_FETCHES_MAX: usize = 60;
 
 /// Where, and of whom the cost is taken.
 #[derive(Clone, clap::Args)]
@@ -53,47 +53,48 @@ pub(crate) struct Target {
 
 /// Partitions of one leader, as `HOST:PORT`.
 #[derive(Clone, Debug)]
-pub(crate) struct Led {
+pub(crate) struct Assignment {
     pub(crate) broker: String,
     pub(crate) partitions: Vec<i32>,
 }
 
 impl Target {
     /// A topic of a cluster, with a replica on each broker.
-    pub(crate) fn of(cluster: &Cluster, topic: &str, partitions: i32) -> Result<Self> {
+    pub(crate) fn for_cluster(cluster: &Cluster, topic: &str, partitions: i32) -> Result<Self> {
         let bootstrap = cluster.bootstrap();
         let broker = bootstrap.split(',').next().context("there is a broker")?.to_owned();
-        let (topic, pids) = (topic.to_owned(), cluster.processes());
+        let (topic, pids) = (topic.to_owned(), cluster.pids());
         let replicas = i16::try_from(cluster.ids().len())?;
         Ok(Self { broker, topic, partitions, replicas, pids })
     }
 
     /// Who leads what, as the broker says.
-    pub(crate) fn leaders(&self) -> Result<Vec<Led>> {
+    pub(crate) fn leaders(&self) -> Result<Vec<Assignment>> {
         // The floor knows one request only, and leads everything.
         if self.replicas == 1 {
             let partitions = (0..self.partitions).collect();
-            return Ok(vec![Led { broker: self.broker.clone(), partitions }]);
+            return Ok(vec![Assignment { broker: self.broker.clone(), partitions }]);
         }
         let topic = MetadataRequestTopic {
             name: Some(Str::from(self.topic.as_str())),
             ..Default::default()
         };
         let request = MetadataRequest { topics: Some(vec![topic]), ..Default::default() };
-        let response = Connection::open(&self.broker)?.ask(&request, METADATA_VERSION)?;
-        let mut led: BTreeMap<i32, Vec<i32>> = BTreeMap::new();
+        let response = Connection::open(&self.broker)?.call(&request, METADATA_VERSION)?;
+        let mut by_leader: BTreeMap<i32, Vec<i32>> = BTreeMap::new();
         for partition in response.topics.iter().flat_map(|topic| &topic.partitions) {
-            led.entry(partition.leader_id).or_default().push(partition.partition_index);
+            by_leader.entry(partition.leader_id).or_default().push(partition.partition_index);
         }
         let address = |id: i32| {
             let broker = response.brokers.iter().find(|broker| broker.node_id == id);
             broker.map(|broker| format!("{}:{}", &*broker.host, broker.port))
         };
-        led.into_iter()
+        by_leader
+            .into_iter()
             .map(|(leader, partitions)| {
                 let broker =
                     address(leader).with_context(|| format!("nobody leads {partitions:?}"))?;
-                Ok(Led { broker, partitions })
+                Ok(Assignment { broker, partitions })
             })
             .collect()
     }
@@ -106,13 +107,13 @@ impl Target {
         };
         let request = MetadataRequest { topics: Some(vec![topic]), ..Default::default() };
         let mut connection = Connection::open(&self.broker)?;
-        for _ in 0..ANSWERS_ASKED_FOR {
-            let response = connection.ask(&request, METADATA_VERSION)?;
+        for _ in 0..POLL_ATTEMPTS_MAX {
+            let response = connection.call(&request, METADATA_VERSION)?;
             let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
-            let is_whole = |isr: &[i32]| isr.len() == usize::from(self.replicas.unsigned_abs());
-            let whole =
-                partitions.filter(|it| it.leader_id >= 0 && is_whole(&it.isr_nodes)).count();
-            if whole == usize::try_from(self.partitions)? {
+            let is_full_isr = |isr: &[i32]| isr.len() == usize::from(self.replicas.unsigned_abs());
+            let in_sync =
+                partitions.filter(|it| it.leader_id >= 0 && is_full_isr(&it.isr_nodes)).count();
+            if in_sync == usize::try_from(self.partitions)? {
                 return Ok(());
             }
             std::thread::sleep(Duration::from_millis(10));
@@ -139,22 +140,22 @@ impl TopicArgs {
 pub(crate) fn prepare_topic(target: &Target, settings: &[String]) -> Result<()> {
     create_topic(target, settings)?;
     target.wait_until_in_sync()?;
-    target.leaders()?.iter().try_for_each(|led| wait_until_served(target, led))
+    target.leaders()?.iter().try_for_each(|leader| wait_until_served(target, leader))
 }
 
-fn wait_until_served(target: &Target, led: &Led) -> Result<()> {
-    let mut connection = Connection::open(&led.broker)?;
-    let from = led.partitions.iter().map(|partition| (*partition, 0)).collect();
+fn wait_until_served(target: &Target, leader: &Assignment) -> Result<()> {
+    let mut connection = Connection::open(&leader.broker)?;
+    let from = leader.partitions.iter().map(|partition| (*partition, 0)).collect();
     let request = FetchRequest { max_wait_ms: 0, ..fetch_request(&target.topic, &from, 1) };
-    for _ in 0..ANSWERS_ASKED_FOR {
-        let response = connection.ask(&request, FETCH_VERSION)?;
+    for _ in 0..POLL_ATTEMPTS_MAX {
+        let response = connection.call(&request, FETCH_VERSION)?;
         let mut partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
         if partitions.all(|partition| partition.error_code == 0) {
             return Ok(());
         }
         std::thread::sleep(Duration::from_millis(10));
     }
-    bail!("{} does not answer for all that it leads of {}", led.broker, target.topic)
+    bail!("{} does not answer for all that it leads of {}", leader.broker, target.topic)
 }
 
 fn create_topic(target: &Target, settings: &[String]) -> Result<()> {
@@ -178,7 +179,7 @@ fn create_topic(target: &Target, settings: &[String]) -> Result<()> {
     };
     let request =
         CreateTopicsRequest { topics: vec![topic], timeout_ms: 30_000, ..Default::default() };
-    let response = Connection::open(&target.broker)?.ask(&request, 5)?;
+    let response = Connection::open(&target.broker)?.call(&request, 5)?;
     for topic in response.topics {
         let code = ErrorCode::from_number(topic.error_code);
         ensure!(topic.error_code == 0, "create {}: {code:?}", &*topic.name);
@@ -187,7 +188,7 @@ fn create_topic(target: &Target, settings: &[String]) -> Result<()> {
 }
 
 /// Writes one record to every partition from `written` on, and creates the topic if need be.
-pub(crate) fn write_singly(target: &Target, written: &mut i32) -> Result<()> {
+pub(crate) fn write_one_per_partition(target: &Target, written: &mut i32) -> Result<()> {
     let mut connection = Connection::open(&target.broker)?;
     // It may be there, or not yet be possible: the first record tells.
     let created = create_topic(target, &[]);
@@ -206,8 +207,8 @@ pub(crate) fn write_singly(target: &Target, written: &mut i32) -> Result<()> {
 }
 
 /// Waits until somebody listens there.
-pub(crate) fn wait_until_open(target: &Target) -> Result<()> {
-    for _ in 0..ANSWERS_ASKED_FOR {
+pub(crate) fn wait_until_listening(target: &Target) -> Result<()> {
+    for _ in 0..POLL_ATTEMPTS_MAX {
         if Connection::open(&target.broker).is_ok() {
             return Ok(());
         }
@@ -219,7 +220,7 @@ pub(crate) fn wait_until_open(target: &Target) -> Result<()> {
 pub(crate) fn delete_topic(target: &Target) -> Result<()> {
     let topic_names = vec![Str::from(target.topic.as_str())];
     let request = DeleteTopicsRequest { topic_names, timeout_ms: 30_000, ..Default::default() };
-    let response = Connection::open(&target.broker)?.ask(&request, 5)?;
+    let response = Connection::open(&target.broker)?.call(&request, 5)?;
     for topic in response.responses {
         let code = ErrorCode::from_number(topic.error_code);
         ensure!(topic.error_code == 0, "delete {}: {code:?}", target.topic);
@@ -252,7 +253,7 @@ pub(crate) struct ProduceArgs {
 }
 
 #[derive(Clone, Debug, serde::Serialize)]
-pub(crate) struct Produced {
+pub(crate) struct ProduceStats {
     pub(crate) records: u64,
     pub(crate) bytes: u64,
     #[serde(flatten)]
@@ -260,78 +261,83 @@ pub(crate) struct Produced {
 }
 
 /// Sends, and tells what it cost once the last acknowledgement is here.
-pub(crate) fn produce(args: &ProduceArgs) -> Result<Produced> {
+pub(crate) fn produce(args: &ProduceArgs) -> Result<ProduceStats> {
     let per_batch = (args.batch_records * args.record_bytes) as u64;
-    let lanes = lanes(&args.target.leaders()?, args.connections)?;
-    let count = lanes.len() as u64;
-    let per_lane = args.bytes.div_ceil(per_batch * count);
+    let producers = assign_connections(&args.target.leaders()?, args.connections)?;
+    let count = producers.len() as u64;
+    let per_producer = args.bytes.div_ceil(per_batch * count);
     let meter = Meter::start(&args.target.pids)?;
     std::thread::scope(|scope| -> Result<()> {
-        let lanes: Vec<_> = (0..)
-            .zip(&lanes)
-            .map(|(number, lane)| {
-                let share = Share { number, count, batches: per_lane };
-                scope.spawn(move || produce_lane(args, lane, share))
+        let producers: Vec<_> = (0..)
+            .zip(&producers)
+            .map(|(number, producer)| {
+                let plan = ProducerPlan { number, count, batches: per_producer };
+                scope.spawn(move || run_producer(args, producer, plan))
             })
             .collect();
-        lanes.into_iter().try_for_each(|lane| lane.join().expect("a lane does not panic"))
+        producers
+            .into_iter()
+            .try_for_each(|producer| producer.join().expect("a lane does not panic"))
     })?;
     let cost = meter.stop()?;
-    let batches = per_lane * count;
+    let batches = per_producer * count;
     let records = batches * args.batch_records as u64;
-    Ok(Produced { records, bytes: batches * per_batch, cost })
+    Ok(ProduceStats { records, bytes: batches * per_batch, cost })
 }
 
 /// Deals the partitions out to `connections`, or to one connection per leader if those are more.
-fn lanes(leaders: &[Led], connections: u32) -> Result<Vec<Led>> {
-    let each = usize::try_from(connections)?.div_ceil(leaders.len().max(1));
-    let mut lanes = Vec::new();
-    for led in leaders {
-        let mut dealt = vec![Vec::new(); each];
-        for (place, partition) in led.partitions.iter().enumerate() {
-            dealt[place % each].push(*partition);
+fn assign_connections(leaders: &[Assignment], connections: u32) -> Result<Vec<Assignment>> {
+    let per_leader = usize::try_from(connections)?.div_ceil(leaders.len().max(1));
+    let mut producers = Vec::new();
+    for leader in leaders {
+        let mut groups = vec![Vec::new(); per_leader];
+        for (index, partition) in leader.partitions.iter().enumerate() {
+            groups[index % per_leader].push(*partition);
         }
-        ensure!(dealt.iter().all(|lane| !lane.is_empty()), "more connections than partitions");
-        let lane = |partitions| Led { broker: led.broker.clone(), partitions };
-        lanes.extend(dealt.into_iter().map(lane));
+        ensure!(
+            groups.iter().all(|assignment| !assignment.is_empty()),
+            "more connections than partitions"
+        );
+        let assignment = |partitions| Assignment { broker: leader.broker.clone(), partitions };
+        producers.extend(groups.into_iter().map(assignment));
     }
-    Ok(lanes)
+    Ok(producers)
 }
 
 /// What a lane has to send, and as which of how many.
 #[derive(Clone, Copy)]
-struct Share {
+struct ProducerPlan {
     number: u32,
     count: u64,
     batches: u64,
 }
 
-fn produce_lane(args: &ProduceArgs, lane: &Led, share: Share) -> Result<()> {
-    let (mut receiver, mut sender) = Connection::open(&lane.broker)?.split();
+fn run_producer(args: &ProduceArgs, producer: &Assignment, plan: ProducerPlan) -> Result<()> {
+    let (mut receiver, mut sender) = Connection::open(&producer.broker)?.split();
     let mut template = Template::new(args.batch_records, args.record_bytes);
-    let partitions = &lane.partitions;
-    let Share { number: lane, count, batches } = share;
+    let partitions = &producer.partitions;
+    let ProducerPlan { number: producer, count, batches } = plan;
     let (slot, slots) = mpsc::sync_channel::<()>(args.inflight);
     std::thread::scope(|scope| -> Result<()> {
-        let acknowledged = scope.spawn(move || -> Result<()> {
+        let ack_reader = scope.spawn(move || -> Result<()> {
             for _ in 0..batches {
                 check_produced(receiver.receive()?)?;
                 slots.recv().context("the sender has ended")?;
             }
             Ok(())
         });
-        let begun = Instant::now();
+        let start = Instant::now();
         for number in 0..batches {
             if let Some(rate) = args.rate {
                 let before = number * template.records() as u64 * count;
                 let due = Duration::from_nanos(before * 1_000_000_000 / rate);
-                if let Some(early) = due.checked_sub(begun.elapsed()) {
-                    std::thread::sleep(early);
+                if let Some(wait) = due.checked_sub(start.elapsed()) {
+                    std::thread::sleep(wait);
                 }
             }
             let partition = partitions[usize::try_from(number)? % partitions.len()];
             let first = number * template.records() as u64;
-            let batch = Bytes::copy_from_slice(template.stamp(lane, first, 0, 0));
+            let batch = Bytes::copy_from_slice(template.stamp(producer, first, 0, 0));
             let frame = produce_frame(&args.target.topic, partition, batch)?;
             // Full: wait for an answer, or learn from the receiver why there is none.
             if slot.send(()).is_err() {
@@ -339,7 +345,7 @@ fn produce_lane(args: &ProduceArgs, lane: &Led, share: Share) -> Result<()> {
             }
             sender.write_all(&frame)?;
         }
-        acknowledged.join().expect("a receiver does not panic")
+        ack_reader.join().expect("a receiver does not panic")
     })
 }
 
@@ -391,7 +397,7 @@ pub(crate) struct FetchArgs {
 }
 
 #[derive(Clone, Debug, serde::Serialize)]
-pub(crate) struct Fetched {
+pub(crate) struct FetchStats {
     pub(crate) records: u64,
     pub(crate) bytes: u64,
     pub(crate) verified: bool,
@@ -400,104 +406,117 @@ pub(crate) struct Fetched {
 }
 
 /// Reads every partition from its start, and tells what it cost.
-pub(crate) fn fetch(args: &FetchArgs) -> Result<Fetched> {
+pub(crate) fn fetch(args: &FetchArgs) -> Result<FetchStats> {
     let mut sources = Vec::new();
-    for led in args.target.leaders()? {
-        let next: BTreeMap<i32, i64> = led.partitions.iter().map(|at| (*at, 0)).collect();
-        sources.push((Connection::open(&led.broker)?, next));
+    for leader in args.target.leaders()? {
+        let next_offsets: BTreeMap<i32, i64> =
+            leader.partitions.iter().map(|position| (*position, 0)).collect();
+        sources.push((Connection::open(&leader.broker)?, next_offsets));
     }
     let meter = Meter::start(&args.target.pids)?;
     let mut last: BTreeMap<(i32, u32), u64> = BTreeMap::new();
     let (mut records, mut bytes) = (0, 0);
-    let (mut turn, mut idle) = (0, 0);
+    let (mut turn, mut empty_fetches) = (0, 0);
     while records < args.records {
         let before = records;
         // Who has nothing more to give would wait for something new.
-        sources.retain(|(_, next)| !next.is_empty());
+        sources.retain(|(_, next_offsets)| !next_offsets.is_empty());
         ensure!(!sources.is_empty(), "only {records} of {} records are there", args.records);
-        let of = turn % sources.len();
-        let (connection, next) = &mut sources[of];
+        let source_index = turn % sources.len();
+        let (connection, next_offsets) = &mut sources[source_index];
         turn += 1;
-        let response = connection
-            .ask(&fetch_request(&args.target.topic, next, args.max_bytes), FETCH_VERSION)?;
+        let response = connection.call(
+            &fetch_request(&args.target.topic, next_offsets, args.max_bytes),
+            FETCH_VERSION,
+        )?;
         for partition in response.responses.into_iter().flat_map(|topic| topic.partitions) {
             ensure!(partition.error_code == 0, "fetch: error {}", partition.error_code);
             let index = partition.partition_index;
             let chunk = partition.records.unwrap_or_default().into_bytes();
             bytes += chunk.len() as u64;
-            let from = next[&index];
+            let from = next_offsets[&index];
             let mut problem = None;
             let end = if args.verify {
-                payload::read(&chunk, true, |seen| {
-                    if seen.offset < from {
+                payload::read(&chunk, true, |record| {
+                    if record.offset < from {
                         return;
                     }
                     records += 1;
-                    let newer = last.insert((index, seen.lane), seen.sequence);
-                    if let Some(newer) = newer.filter(|newer| *newer >= seen.sequence) {
-                        problem = Some((seen.offset, seen.sequence, newer));
+                    let previous = last.insert((index, record.producer), record.sequence);
+                    if let Some(previous) = previous.filter(|previous| *previous >= record.sequence)
+                    {
+                        problem = Some((record.offset, record.sequence, previous));
                     }
                 })?
             } else {
-                let (end, count) = skim(&chunk)?;
+                let (end, count) = count_records(&chunk)?;
                 records += count;
                 end
             };
-            if let Some((offset, sequence, newer)) = problem {
-                bail!("partition {index}: record {sequence} at offset {offset} after {newer}");
+            if let Some((offset, sequence, previous)) = problem {
+                bail!("partition {index}: record {sequence} at offset {offset} after {previous}");
             }
-            let at = end.max(from);
-            next.insert(index, at);
+            let position = end.max(from);
+            next_offsets.insert(index, position);
             // A leader that has just begun does not tell yet how far it goes: -1.
-            if (0..=at).contains(&partition.high_watermark) {
-                next.remove(&index);
+            if (0..=position).contains(&partition.high_watermark) {
+                next_offsets.remove(&index);
             }
         }
-        idle = if records > before { 0 } else { idle + 1 };
-        ensure!(idle < IDLE_MAX, "only {records} of {} records are there", args.records);
+        empty_fetches = if records > before { 0 } else { empty_fetches + 1 };
+        ensure!(
+            empty_fetches < EMPTY_FETCHES_MAX,
+            "only {records} of {} records are there",
+            args.records
+        );
     }
     ensure!(records == args.records, "{records} records, expected {}", args.records);
-    Ok(Fetched { records, bytes, verified: args.verify, cost: meter.stop()? })
+    Ok(FetchStats { records, bytes, verified: args.verify, cost: meter.stop()? })
 }
 
 /// Has `each` look at all records of a topic, whoever sent them, with their partitions. Offsets may have gaps.
 pub(crate) fn read_all(
     target: &Target,
-    mut each: impl FnMut(i32, &Record<'_>) -> Result<()>,
+    mut visit: impl FnMut(i32, &Record<'_>) -> Result<()>,
 ) -> Result<()> {
-    for led in target.leaders()? {
-        wait_until_served(target, &led)?;
-        let mut connection = Connection::open(&led.broker)?;
-        let mut next: BTreeMap<i32, i64> = led.partitions.iter().map(|at| (*at, 0)).collect();
-        let mut idle = 0;
-        while !next.is_empty() {
-            let before = next.clone();
-            let request = fetch_request(&target.topic, &next, 16 << 20);
-            let response = connection.ask(&request, FETCH_VERSION)?;
+    for leader in target.leaders()? {
+        wait_until_served(target, &leader)?;
+        let mut connection = Connection::open(&leader.broker)?;
+        let mut next_offsets: BTreeMap<i32, i64> =
+            leader.partitions.iter().map(|position| (*position, 0)).collect();
+        let mut empty_fetches = 0;
+        while !next_offsets.is_empty() {
+            let before = next_offsets.clone();
+            let request = fetch_request(&target.topic, &next_offsets, 16 << 20);
+            let response = connection.call(&request, FETCH_VERSION)?;
             for partition in response.responses.into_iter().flat_map(|topic| topic.partitions) {
                 let index = partition.partition_index;
                 ensure!(partition.error_code == 0, "fetch: error {}", partition.error_code);
                 let (chunk, from) = (partition.records.unwrap_or_default(), before[&index]);
                 let end = payload::records(&chunk.into_bytes(), true, |record| {
                     // The first batch may begin earlier.
-                    if record.offset < from { Ok(()) } else { each(index, record) }
+                    if record.offset < from { Ok(()) } else { visit(index, record) }
                 })?;
-                let at = end.max(from);
-                next.insert(index, at);
+                let position = end.max(from);
+                next_offsets.insert(index, position);
                 // A leader that has just begun does not tell yet how far it goes: -1.
-                if (0..=at).contains(&partition.high_watermark) {
-                    next.remove(&index);
+                if (0..=position).contains(&partition.high_watermark) {
+                    next_offsets.remove(&index);
                 }
             }
-            idle = if next == before { idle + 1 } else { 0 };
-            ensure!(idle < IDLE_MAX, "{} gives nothing behind {next:?}", led.broker);
+            empty_fetches = if next_offsets == before { empty_fetches + 1 } else { 0 };
+            ensure!(
+                empty_fetches < EMPTY_FETCHES_MAX,
+                "{} gives nothing behind {next_offsets:?}",
+                leader.broker
+            );
         }
     }
     Ok(())
 }
 
 /// Counts the records of whole batches by their headers alone.
-pub(crate) fn skim(chunk: &[u8]) -> Result<(i64, u64)> {
+pub(crate) fn count_records(chunk: &[u8]) -> Result<(i64, u64)> {
     let (mut end, mut count) = (-1, 0);
     for batch in wire::record::Batches::new(chunk) {
         let Ok(batch) = batch else { break };

@@ -11,11 +11,11 @@
     reason = "a load generator talks to a terminal, real sockets and real time"
 )]
 
+mod baseline;
 mod compaction;
 mod compare;
 mod connection;
 mod disks;
-mod floor;
 mod latency;
 mod limits;
 mod load;
@@ -25,9 +25,9 @@ mod queues;
 mod rebalance;
 mod schemas;
 mod security;
-mod server;
 mod tiers;
 mod transactions;
+mod usage;
 
 use anyhow::Result;
 use clap::{Parser, Subcommand};
@@ -50,7 +50,7 @@ enum Command {
     /// Single records at a fixed rate, timed from when each was due until a consumer has it.
     Latency(latency::Args),
     /// Be the floor: receive, check, append, acknowledge, and nothing else.
-    Floor(floor::Args),
+    Floor(baseline::Args),
     /// Compare Klamm with Apache Kafka, in one run.
     Compare(compare::Args),
     /// Compare reads of old segments from a bucket with reads from disks.
@@ -79,7 +79,7 @@ fn main() -> Result<()> {
         Command::Produce(args) => print(&load::produce(&args)?),
         Command::Fetch(args) => print(&load::fetch(&args)?),
         Command::Latency(args) => print(&latency::run(&args)?),
-        Command::Floor(args) => floor::run(&args),
+        Command::Floor(args) => baseline::run(&args),
         Command::Compare(args) => compare::run(&args),
         Command::Tiers(args) => tiers::run(&args),
         Command::Compaction(args) => compaction::run(&args),

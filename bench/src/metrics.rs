@@ -5,23 +5,23 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use e2e::ask::get;
 use e2e::cluster::{Cluster, Product};
 use e2e::monitoring::sum;
-use e2e::process::until_each;
+use e2e::process::wait_until_every;
+use e2e::requests::get;
 
 use crate::compare::median;
 use crate::disks::launch;
-use crate::server::{cpu_of, forget_peaks, peaks};
+use crate::usage::{peak_memory, reset_peak_memory, total_cpu_seconds};
 
 /// Partitions of each topic.
 const PARTITIONS: usize = 10;
 /// Topics that each group reads.
-const READ: usize = 3;
+const TOPICS_PER_GROUP: usize = 3;
 /// How often each broker is scraped in a half of the measurement, and the pause between: thirty times as often as usual.
 const SCRAPES: usize = 30;
-const PAUSE: Duration = Duration::from_secs(1);
-const LIMIT: Duration = Duration::from_secs(60);
+const SCRAPE_INTERVAL: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// A page takes no longer, in the median.
 const TIME_MAX_MS: f64 = 50.0;
 /// All of it takes no more of a broker's memory.
@@ -41,45 +41,48 @@ pub(crate) struct Args {
 }
 
 pub(crate) fn run(args: &Args) -> Result<()> {
-    ensure!(args.topics >= READ, "each group reads {READ} topics; hint: more --topics");
-    let folder = tempfile::Builder::new().prefix("klamm-metrics-").tempdir()?;
-    let cluster = launch(Product::Klamm(args.klamm.clone()), folder.path(), Vec::new())?;
-    fill(&cluster, args)?;
-    let brokers = cluster.processes();
-    forget_peaks(&brokers)?;
-    let without = peaks(&brokers)?;
-    let mib = |all: &[u64]| all.iter().map(|bytes| bytes >> 20).collect::<Vec<_>>();
-    println!("before the first scrape brokers have {:?} MiB", mib(&without));
+    ensure!(
+        args.topics >= TOPICS_PER_GROUP,
+        "each group reads {TOPICS_PER_GROUP} topics; hint: more --topics"
+    );
+    let dir = tempfile::Builder::new().prefix("klamm-metrics-").tempdir()?;
+    let cluster = launch(Product::Klamm(args.klamm.clone()), dir.path(), Vec::new())?;
+    populate(&cluster, args)?;
+    let brokers = cluster.pids();
+    reset_peak_memory(&brokers)?;
+    let baseline = peak_memory(&brokers)?;
+    let mib = |values: &[u64]| values.iter().map(|bytes| bytes >> 20).collect::<Vec<_>>();
+    println!("before the first scrape brokers have {:?} MiB", mib(&baseline));
 
-    let lag = (args.groups * READ * PARTITIONS) as f64;
-    until_each(PAUSE, "the lag of all groups is told", LIMIT, || {
+    let lag = (args.groups * TOPICS_PER_GROUP * PARTITIONS) as f64;
+    wait_until_every(SCRAPE_INTERVAL, "the lag of all groups is told", TIMEOUT, || {
         Ok((sum(&cluster.metrics()?, "klamm_group_lag_records") == Some(lag)).then_some(()))
     })?;
     // Twice: what grows with each scrape shows in the difference.
     for _ in 0..2 {
-        let took_ms = scrape(&cluster)?;
-        let with = peaks(&brokers)?;
-        println!("the most memory that brokers had since: {:?} MiB", mib(&with));
-        ensure!(took_ms <= TIME_MAX_MS, "a page may take {TIME_MAX_MS} ms");
+        let median_ms = scrape(&cluster)?;
+        let peak = peak_memory(&brokers)?;
+        println!("the most memory that brokers had since: {:?} MiB", mib(&peak));
+        ensure!(median_ms <= TIME_MAX_MS, "a page may take {TIME_MAX_MS} ms");
         let is_bounded =
-            without.iter().zip(with).all(|(without, with)| with <= without + MEMORY_MAX);
+            baseline.iter().zip(peak).all(|(baseline, peak)| peak <= baseline + MEMORY_MAX);
         ensure!(is_bounded, "metrics may take {} MiB of a broker", MEMORY_MAX >> 20);
     }
     Ok(())
 }
 
 /// Makes the topics, with a record in each partition, and the groups, which have read none.
-fn fill(cluster: &Cluster, args: &Args) -> Result<()> {
+fn populate(cluster: &Cluster, args: &Args) -> Result<()> {
     let topics: Vec<String> = (0..args.topics).map(|number| format!("orders-{number}")).collect();
     for topic in &topics {
         cluster.create_topic(topic, i32::try_from(PARTITIONS)?)?;
     }
     for topic in &topics {
-        cluster.settle(topic)?;
+        cluster.wait_until_in_sync(topic)?;
         cluster.write_to_each(topic, 1)?;
     }
     for group in 0..args.groups {
-        for topic in topics.iter().cycle().skip(group).take(READ) {
+        for topic in topics.iter().cycle().skip(group).take(TOPICS_PER_GROUP) {
             cluster.commit(&format!("service-{group}"), topic, &[0; PARTITIONS])?;
         }
     }
@@ -93,27 +96,27 @@ fn fill(cluster: &Cluster, args: &Args) -> Result<()> {
 
 /// Scrapes all brokers again and again; gives the median of the times, in milliseconds.
 fn scrape(cluster: &Cluster) -> Result<f64> {
-    let cpu = || cpu_of(&cluster.processes()).map(|(user, system)| user + system);
-    let (before, begun) = (cpu()?, Instant::now());
+    let cpu = || total_cpu_seconds(&cluster.pids()).map(|(user, system)| user + system);
+    let (before, start) = (cpu()?, Instant::now());
     let (mut times, mut bytes, mut series) = (Vec::new(), 0, 0);
     for _ in 0..SCRAPES {
-        for (_, address) in cluster.http() {
-            let asked = Instant::now();
-            let page = get(address, "/metrics", LIMIT)?;
-            times.push(asked.elapsed().as_secs_f64() * 1000.0);
+        for (_, address) in cluster.http_addresses() {
+            let request_start = Instant::now();
+            let page = get(address, "/metrics", TIMEOUT)?;
+            times.push(request_start.elapsed().as_secs_f64() * 1000.0);
             bytes = page.len().max(bytes);
             series = page.lines().filter(|line| !line.starts_with('#')).count().max(series);
         }
-        std::thread::sleep(PAUSE);
+        std::thread::sleep(SCRAPE_INTERVAL);
     }
-    let (usual, longest) =
+    let (median_ms, max_ms) =
         (median(times.iter().copied()), times.iter().copied().fold(0.0, f64::max));
     println!(
-        "{} pages of up to {} kB and {series} series: {usual:.1} ms in the median, {longest:.1} ms at most; \
+        "{} pages of up to {} kB and {series} series: {median_ms:.1} ms in the median, {max_ms:.1} ms at most; \
          all brokers together took {:.2} cores",
         times.len(),
         bytes / 1000,
-        (cpu()? - before) / begun.elapsed().as_secs_f64(),
+        (cpu()? - before) / start.elapsed().as_secs_f64(),
     );
-    Ok(usual)
+    Ok(median_ms)
 }

@@ -13,13 +13,13 @@ pub(crate) const HEADER_BYTES: usize = 20;
 pub(crate) struct Template {
     batch: Vec<u8>,
     /// Where each record's value begins in the batch.
-    values: Vec<usize>,
+    value_positions: Vec<usize>,
 }
 
 impl Template {
     pub(crate) fn new(records: usize, record_bytes: usize) -> Self {
         let mut builder = BatchBuilder::new(Codec::None);
-        let value = filling(record_bytes);
+        let value = filler(record_bytes);
         for _ in 0..records {
             builder.push(&NewRecord {
                 timestamp: now_ms(),
@@ -31,27 +31,33 @@ impl Template {
         let batch = builder.finish().to_vec();
         let marker = &value[..];
         let mut values = Vec::with_capacity(records);
-        let mut at = 0;
-        while let Some(found) = find(&batch[at..], marker) {
-            values.push(at + found);
-            at += found + marker.len();
+        let mut position = 0;
+        while let Some(index) = find(&batch[position..], marker) {
+            values.push(position + index);
+            position += index + marker.len();
         }
         assert_eq!(values.len(), records, "every record is found in its batch");
-        Self { batch, values }
+        Self { batch, value_positions: values }
     }
 
     pub(crate) fn records(&self) -> usize {
-        self.values.len()
+        self.value_positions.len()
     }
 
     /// Numbers the records from `first` on, the first due at `due_ns` and each next one `every_ns` later,
     /// and makes the checksum right.
-    pub(crate) fn stamp(&mut self, lane: u32, first: u64, due_ns: u64, every_ns: u64) -> &[u8] {
-        for (number, at) in (first..).zip(&self.values) {
-            let due_ns = due_ns + (number - first) * every_ns;
-            self.batch[*at..at + 4].copy_from_slice(&lane.to_be_bytes());
-            self.batch[at + 4..at + 12].copy_from_slice(&number.to_be_bytes());
-            self.batch[at + 12..at + 20].copy_from_slice(&due_ns.to_be_bytes());
+    pub(crate) fn stamp(
+        &mut self,
+        producer: u32,
+        first: u64,
+        due_ns: u64,
+        interval_ns: u64,
+    ) -> &[u8] {
+        for (number, position) in (first..).zip(&self.value_positions) {
+            let due_ns = due_ns + (number - first) * interval_ns;
+            self.batch[*position..position + 4].copy_from_slice(&producer.to_be_bytes());
+            self.batch[position + 4..position + 12].copy_from_slice(&number.to_be_bytes());
+            self.batch[position + 12..position + 20].copy_from_slice(&due_ns.to_be_bytes());
         }
         let crc = wire::record::batch::crc(&self.batch);
         self.batch[17..21].copy_from_slice(&crc.to_be_bytes());
@@ -60,28 +66,28 @@ impl Template {
 }
 
 /// One record as it came back.
-pub(crate) struct Seen {
+pub(crate) struct RecordStamp {
     pub(crate) offset: i64,
-    pub(crate) lane: u32,
+    pub(crate) producer: u32,
     pub(crate) sequence: u64,
     pub(crate) due_ns: u64,
 }
 
 /// Reads our own records of whole batches; `verify` checks checksums and every byte.
-pub(crate) fn read(bytes: &[u8], verify: bool, mut each: impl FnMut(Seen)) -> Result<i64> {
+pub(crate) fn read(bytes: &[u8], verify: bool, mut visit: impl FnMut(RecordStamp)) -> Result<i64> {
     let mut expected = Vec::new();
     records(bytes, verify, |record| {
         let value = record.value.unwrap_or_default();
         ensure!(value.len() >= HEADER_BYTES, "a record that we did not send");
         if verify {
             if expected.len() != value.len() {
-                expected = filling(value.len());
+                expected = filler(value.len());
             }
             ensure!(value[HEADER_BYTES..] == expected[HEADER_BYTES..], "a record has changed");
         }
-        each(Seen {
+        visit(RecordStamp {
             offset: record.offset,
-            lane: u32::from_be_bytes(value[..4].try_into()?),
+            producer: u32::from_be_bytes(value[..4].try_into()?),
             sequence: u64::from_be_bytes(value[4..12].try_into()?),
             due_ns: u64::from_be_bytes(value[12..20].try_into()?),
         });
@@ -94,7 +100,7 @@ pub(crate) fn read(bytes: &[u8], verify: bool, mut each: impl FnMut(Seen)) -> Re
 pub(crate) fn records(
     bytes: &[u8],
     verify: bool,
-    mut each: impl FnMut(&Record<'_>) -> Result<()>,
+    mut visit: impl FnMut(&Record<'_>) -> Result<()>,
 ) -> Result<i64> {
     let mut next = -1;
     for batch in Batches::new(bytes) {
@@ -105,14 +111,14 @@ pub(crate) fn records(
         }
         next = batch.header().next_offset();
         for record in &batch.records(Limits::default())? {
-            each(&record?)?;
+            visit(&record?)?;
         }
     }
     Ok(next)
 }
 
 /// Bytes without a pattern, the same each time (a 64-bit linear congruence).
-fn filling(len: usize) -> Vec<u8> {
+fn filler(len: usize) -> Vec<u8> {
     let mut state = 0x9e37_79b9_7f4a_7c15_u64;
     (0..len.max(HEADER_BYTES))
         .map(|_| {
@@ -124,8 +130,8 @@ fn filling(len: usize) -> Vec<u8> {
         .collect()
 }
 
-fn find(hay: &[u8], needle: &[u8]) -> Option<usize> {
-    hay.windows(needle.len()).position(|window| window == needle)
+fn find(haystack: &[u8], needle: &[u8]) -> Option<usize> {
+    haystack.windows(needle.len()).position(|window| window == needle)
 }
 
 fn now_ms() -> i64 {
@@ -138,17 +144,17 @@ mod tests {
     use super::{Template, read};
 
     #[test]
-    fn a_stamped_batch_reads_back_verified() {
+    fn stamped_batch_reads_back_and_verifies() {
         let mut template = Template::new(3, 100);
         let bytes = template.stamp(7, 40, 99, 1).to_vec();
-        let mut seen = Vec::new();
-        read(&bytes, true, |one| seen.push((one.lane, one.sequence, one.due_ns)))
+        let mut stamps = Vec::new();
+        read(&bytes, true, |record| stamps.push((record.producer, record.sequence, record.due_ns)))
             .expect("verifies");
-        assert_eq!(seen, [(7, 40, 99), (7, 41, 100), (7, 42, 101)]);
+        assert_eq!(stamps, [(7, 40, 99), (7, 41, 100), (7, 42, 101)]);
     }
 
     #[test]
-    fn a_changed_byte_is_noticed() {
+    fn corrupt_byte_is_detected() {
         let mut template = Template::new(1, 100);
         let mut bytes = template.stamp(1, 1, 1, 0).to_vec();
         *bytes.last_mut().expect("not empty") ^= 1;

@@ -12,11 +12,11 @@ use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use client::share::{Ack, ShareConsumer, ShareOptions};
 use client::{Admin, Producer, ProducerOptions, ProducerRecord, TopicPartition};
-use e2e::cluster::{Cluster, Product, Spec};
+use e2e::cluster::{Cluster, ClusterSpec, Product};
 use tokio::sync::Barrier;
 
-use crate::server::cpu_of;
 use crate::transactions::with_clients;
+use crate::usage::total_cpu_seconds;
 
 const TOPIC: &str = "jobs";
 const PARTITIONS: i32 = 3;
@@ -52,7 +52,7 @@ pub(crate) struct Args {
 }
 
 #[derive(Clone, Copy)]
-struct Measured {
+struct Measurement {
     per_second: f64,
     /// Of all brokers together.
     cpu_micros: f64,
@@ -66,25 +66,28 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     println!(
         "| Records per fetch | Klamm jobs/s | Kafka jobs/s | Ratio | Klamm CPU µs/job | Kafka CPU µs/job | Ratio |"
     );
-    let mut is_met = true;
+    let mut meets_targets = true;
     for case in CASES {
         let mut rounds = [Vec::new(), Vec::new()];
         for side in [0, 1].repeat(ROUNDS) {
             rounds[side].push(queues[side].measure(case, args.seconds)?);
         }
-        let [ours, theirs] = rounds.map(|mut all| {
+        let [klamm, kafka] = rounds.map(|mut all| {
             all.sort_by(|a, b| a.per_second.total_cmp(&b.per_second));
             all[ROUNDS / 2]
         });
         let (speed, cost) =
-            (ours.per_second / theirs.per_second, ours.cpu_micros / theirs.cpu_micros);
+            (klamm.per_second / kafka.per_second, klamm.cpu_micros / kafka.cpu_micros);
         println!(
             "| {} | {:.0} | {:.0} | {speed:.2} | {:.2} | {:.2} | {cost:.2} |",
-            case.0, ours.per_second, theirs.per_second, ours.cpu_micros, theirs.cpu_micros
+            case.0, klamm.per_second, kafka.per_second, klamm.cpu_micros, kafka.cpu_micros
         );
-        is_met &= speed >= 1.5 && cost <= 0.5;
+        meets_targets &= speed >= 1.5 && cost <= 0.5;
     }
-    ensure!(is_met, "missed a target: 1.5 times Kafka's jobs per second at half its CPU per job");
+    ensure!(
+        meets_targets,
+        "missed a target: 1.5 times Kafka's jobs per second at half its CPU per job"
+    );
     Ok(())
 }
 
@@ -97,7 +100,7 @@ struct Queue {
 impl Queue {
     fn start(product: Product, jobs: u64, warmup: u64) -> Result<Self> {
         let settings = SETTINGS.map(str::to_owned).into();
-        let cluster = Cluster::launch(Spec {
+        let cluster = Cluster::launch(ClusterSpec {
             count: 3,
             product,
             network: None,
@@ -106,21 +109,23 @@ impl Queue {
             machines: None,
         })?;
         cluster.create_topic(TOPIC, PARTITIONS)?;
-        cluster.settle(TOPIC)?;
+        cluster.wait_until_in_sync(TOPIC)?;
         with_clients(&cluster, PARTITIONS, |client, index| {
             fill(client, index, jobs / PARTITIONS as u64)
         })?;
         // Writeback of the backlog must not overlap a measurement.
         e2e::cache::run(std::process::Command::new("sync").arg("-f").arg(cluster.disk(1)))?;
-        let (queue, began) = (Self { cluster, jobs, groups: Cell::new(0) }, Instant::now());
-        for case in CASES.into_iter().cycle().take_while(|_| began.elapsed().as_secs() < warmup) {
+        let (queue, started_at) = (Self { cluster, jobs, groups: Cell::new(0) }, Instant::now());
+        for case in
+            CASES.into_iter().cycle().take_while(|_| started_at.elapsed().as_secs() < warmup)
+        {
             queue.measure(case, warmup.div_ceil(8))?;
         }
         Ok(queue)
     }
 
     /// Reads the topic from its start with a new group.
-    fn measure(&self, (max_records, is_strict): (i32, bool), seconds: u64) -> Result<Measured> {
+    fn measure(&self, (max_records, is_strict): (i32, bool), seconds: u64) -> Result<Measurement> {
         let group = format!("workers-{}", self.groups.replace(self.groups.get() + 1));
         with_clients(&self.cluster, 1, |client, _| {
             let starts =
@@ -135,11 +140,11 @@ impl Queue {
         })?;
         let options = ShareOptions {
             max_records,
-            is_strict,
+            strict_max_records: is_strict,
             ..ShareOptions::new(group, vec![TOPIC.to_owned()])
         };
         let round = Rc::new(Round {
-            brokers: self.cluster.processes(),
+            brokers: self.cluster.pids(),
             limit: (Duration::from_secs(seconds), self.jobs * 3 / 4),
             joined: Barrier::new(WORKERS as usize),
             progress: RefCell::new(None),
@@ -180,20 +185,20 @@ struct Round {
     joined: Barrier,
     /// The start, the brokers' CPU time then, and the jobs since.
     progress: RefCell<Option<(Instant, f64, u64)>>,
-    result: Cell<Option<Measured>>,
+    result: Cell<Option<Measurement>>,
 }
 
 impl Round {
     fn count(&self, accepted: u64) -> Result<()> {
-        let cpu = || cpu_of(&self.brokers).map(|(user, system)| user + system);
+        let cpu = || total_cpu_seconds(&self.brokers).map(|(user, system)| user + system);
         match &mut *self.progress.borrow_mut() {
             _ if accepted == 0 || self.result.get().is_some() => {}
             progress @ None => *progress = Some((Instant::now(), cpu()?, 0)),
-            Some((began, cpu_before, jobs)) => {
+            Some((started_at, cpu_before, jobs)) => {
                 *jobs += accepted;
-                if began.elapsed() >= self.limit.0 || *jobs >= self.limit.1 {
-                    self.result.set(Some(Measured {
-                        per_second: *jobs as f64 / began.elapsed().as_secs_f64(),
+                if started_at.elapsed() >= self.limit.0 || *jobs >= self.limit.1 {
+                    self.result.set(Some(Measurement {
+                        per_second: *jobs as f64 / started_at.elapsed().as_secs_f64(),
                         cpu_micros: (cpu()? - *cpu_before) * 1e6 / *jobs as f64,
                     }));
                 }

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, bail, ensure};
 use client::admin::NewTopic;
 use client::{Admin, ClusterOptions};
-use e2e::cluster::{Cluster, Product, Spec};
+use e2e::cluster::{Cluster, ClusterSpec, Product};
 use tokio::task::{JoinSet, LocalSet};
 use tokio::time::sleep;
 use wire::ConsumerGroupHeartbeatRequest;
@@ -22,11 +22,11 @@ use world::real::RealOptions;
 
 const TOPIC: &str = "events";
 const GROUP: &str = "large";
-const LIMIT: Duration = Duration::from_secs(180);
+const TIMEOUT: Duration = Duration::from_secs(180);
 /// Members start over one heartbeat interval.
 const RAMP_UP: Duration = Duration::from_secs(5);
 /// Longer than the assignment interval.
-const REST: Duration = Duration::from_millis(1300);
+const JOIN_INTERVAL: Duration = Duration::from_millis(1300);
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
@@ -45,9 +45,9 @@ pub(crate) struct Args {
 }
 
 #[derive(Default)]
-struct Measured {
+struct Measurement {
     /// Sorted.
-    settled: Vec<Duration>,
+    settle_times: Vec<Duration>,
     /// Partitions that went to a joining member.
     moved: usize,
     /// Other partitions that were revoked meanwhile.
@@ -57,24 +57,24 @@ struct Measured {
 }
 
 pub(crate) fn run(args: &Args) -> Result<()> {
-    let (ours, theirs) = (
+    let (klamm, kafka) = (
         measure(Product::Klamm(args.klamm.canonicalize()?), args)?,
         measure(Product::kafka()?, args)?,
     );
     println!(
         "| Broker | Time to settle | Partitions moved | Others paused | Added resident memory |"
     );
-    for (name, it) in [("Klamm", &ours), ("Kafka", &theirs)] {
+    for (name, it) in [("Klamm", &klamm), ("Kafka", &kafka)] {
         println!(
             "| {name} | {:.2?} | {} | {} | {:.1} MiB |",
-            it.settled, it.moved, it.paused, it.mib
+            it.settle_times, it.moved, it.paused, it.mib
         );
     }
-    let median = |it: &Measured| it.settled[it.settled.len() / 2].as_secs_f64();
-    let ratio = median(&ours) / median(&theirs);
+    let median = |it: &Measurement| it.settle_times[it.settle_times.len() / 2].as_secs_f64();
+    let ratio = median(&klamm) / median(&kafka);
     println!("median time to settle: {ratio:.2} times Kafka's");
     ensure!(
-        ratio <= 1.0 && ours.paused == 0 && ours.mib <= 32.0,
+        ratio <= 1.0 && klamm.paused == 0 && klamm.mib <= 32.0,
         "missed a target: no slower than Kafka, no other partition paused, 32 MiB"
     );
     Ok(())
@@ -117,16 +117,16 @@ impl Group {
             {
                 return Ok(start.elapsed());
             }
-            ensure!(start.elapsed() < LIMIT, "the group did not settle within {LIMIT:?}");
+            ensure!(start.elapsed() < TIMEOUT, "the group did not settle within {TIMEOUT:?}");
             sleep(Duration::from_millis(10)).await;
         }
     }
 }
 
-fn measure(product: Product, args: &Args) -> Result<Measured> {
+fn measure(product: Product, args: &Args) -> Result<Measurement> {
     let settings =
         ["offsets.topic.replication.factor=1", "min.insync.replicas=1"].map(str::to_owned).into();
-    let cluster = Cluster::launch(Spec {
+    let cluster = Cluster::launch(ClusterSpec {
         count: 1,
         product,
         network: None,
@@ -134,11 +134,11 @@ fn measure(product: Product, args: &Args) -> Result<Measured> {
         prefix: Vec::new(),
         machines: None,
     })?;
-    let resident = || e2e::process::memory(cluster.processes()[0], "VmRSS");
+    let resident = || e2e::process::memory_bytes(cluster.pids()[0], "VmRSS");
     let options = ClusterOptions {
         bootstrap: vec![cluster.bootstrap()],
-        request_timeout: LIMIT,
-        retry_for: LIMIT,
+        request_timeout: TIMEOUT,
+        retry_for: TIMEOUT,
         ..Default::default()
     };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
@@ -165,20 +165,20 @@ fn measure(product: Product, args: &Args) -> Result<Measured> {
             sleep(RAMP_UP / args.members).await;
         }
         group.settle(args.partitions as usize).await?;
-        let mut measured = Measured::default();
+        let mut measurement = Measurement::default();
         for _ in 0..args.joins {
-            sleep(REST).await;
+            sleep(JOIN_INTERVAL).await;
             group.ownership.borrow_mut().revoked.clear();
             group.add_member();
-            measured.settled.push(group.settle(args.partitions as usize).await?);
+            measurement.settle_times.push(group.settle(args.partitions as usize).await?);
             let Ownership { owned, revoked } = &*group.ownership.borrow();
             let received = &owned[owned.len() - 1];
-            measured.moved += received.len();
-            measured.paused += revoked.difference(received).count();
+            measurement.moved += received.len();
+            measurement.paused += revoked.difference(received).count();
         }
-        measured.settled.sort();
-        measured.mib = resident()?.saturating_sub(before) as f64 / f64::from(1 << 20);
-        Ok(measured)
+        measurement.settle_times.sort();
+        measurement.mib = resident()?.saturating_sub(before) as f64 / f64::from(1 << 20);
+        Ok(measurement)
     })
 }
 
@@ -187,7 +187,7 @@ async fn heartbeats(
     index: usize,
     ownership: Rc<RefCell<Ownership>>,
 ) -> Result<()> {
-    let member_id = format!("{:022x}", client.world().dice.next_u64("member-id")).into();
+    let member_id = format!("{:022x}", client.world().rng.next_u64("member-id")).into();
     let idle =
         ConsumerGroupHeartbeatRequest { group_id: GROUP.into(), member_id, ..Default::default() };
     let mut request = ConsumerGroupHeartbeatRequest {
@@ -197,7 +197,7 @@ async fn heartbeats(
         ..idle.clone()
     };
     loop {
-        let response = client.ask_coordinator(GROUP, &request, LIMIT).await?;
+        let response = client.send_to_coordinator(GROUP, &request, TIMEOUT).await?;
         ensure!(response.error_code == 0, "member {index}: {response:?}");
         request =
             ConsumerGroupHeartbeatRequest { member_epoch: response.member_epoch, ..idle.clone() };

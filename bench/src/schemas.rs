@@ -17,7 +17,7 @@ use wire::record::{BatchBuilder, Codec, NewRecord};
 
 use crate::compare::median;
 use crate::connection::Connection;
-use crate::server::{cpu_seconds, resident_bytes};
+use crate::usage::{cpu_seconds, resident_bytes};
 
 const BATCH_RECORDS: usize = 64;
 const ID_RATIO_MAX: f64 = 1.1;
@@ -107,7 +107,7 @@ fn registry(args: &Args) -> Result<f64> {
             body: template.replace("NAME", &format!("Event{number}")).into(),
             ..Default::default()
         };
-        let response = connection.ask(&request, 0)?;
+        let response = connection.call(&request, 0)?;
         ensure!(response.status == 200, "{response:?}");
     }
     let memory_mib = resident_bytes(process)?.saturating_sub(before) as f64 / f64::from(1 << 20);
@@ -139,7 +139,7 @@ impl Workload {
                 + "\n"
         };
         let broker = Broker::with_topic(args, &file, "full")?;
-        let input = broker.folder.path().join("orders.json");
+        let input = broker.dir.path().join("orders.json");
         fs::write(&input, (1..=BATCH_RECORDS).map(order).collect::<String>())?;
         cache::run(broker.klamm("produce orders --encode").arg("-f").arg(input))?;
         let read = |offset| {
@@ -167,7 +167,7 @@ impl Workload {
         let mut connection = Connection::open(&broker.address)?;
         let mut send = |batches| {
             for _ in 0..batches {
-                let response = connection.ask(&request, 11)?;
+                let response = connection.call(&request, 11)?;
                 ensure!(
                     response.responses[0].partition_responses[0].error_code == 0,
                     "{response:?}"
@@ -179,7 +179,7 @@ impl Workload {
         Ok((send(args.batches)? - warm) * 1e9 / (args.batches * BATCH_RECORDS) as f64)
     }
 
-    fn decode_in_java(&self, args: &Args, folder: &Path) -> Result<f64> {
+    fn decode_in_java(&self, args: &Args, dir: &Path) -> Result<f64> {
         let hex = self
             .values
             .iter()
@@ -188,26 +188,26 @@ impl Workload {
         java.args(["-XX:+UseSerialGC", "-cp", ".:lib/*", "Decode"])
             .arg(&self.file)
             .arg((2 * args.rounds).to_string());
-        Ok(cache::run(java.args(hex).current_dir(folder))?.trim().parse()?)
+        Ok(cache::run(java.args(hex).current_dir(dir))?.trim().parse()?)
     }
 }
 
 /// A single broker, which is killed when it is dropped.
 struct Broker {
     process: Process,
-    folder: tempfile::TempDir,
+    dir: tempfile::TempDir,
     binary: PathBuf,
     address: String,
 }
 
 impl Broker {
     fn start(args: &Args, has_registry: bool) -> Result<Self> {
-        let (folder, address) = (tempfile::tempdir()?, format!("127.0.0.1:{}", free_port()?));
+        let (dir, address) = (tempfile::tempdir()?, format!("127.0.0.1:{}", free_port()?));
         let settings = [
             "klamm.http.listener=".to_owned(),
             "klamm.schema.registry.listener=".to_owned(),
             format!("listeners=PLAINTEXT://{address}"),
-            format!("log.dirs={}/data", folder.path().display()),
+            format!("log.dirs={}/data", dir.path().display()),
             format!("klamm.schema.registry.enable={has_registry}"),
         ];
         let list = || {
@@ -220,7 +220,7 @@ impl Broker {
         };
         let process =
             launch::start("broker", &mut launch::broker(&args.klamm, settings), || list().is_ok())?;
-        Ok(Self { process, folder, binary: args.klamm.clone(), address })
+        Ok(Self { process, dir, binary: args.klamm.clone(), address })
     }
 
     /// With the level `none`, the registry is off.

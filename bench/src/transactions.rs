@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use client::{ClusterOptions, TopicPartition, TransactionOptions, TransactionalProducer};
-use e2e::cluster::{Cluster, Product, Spec};
+use e2e::cluster::{Cluster, ClusterSpec, Product};
 use tokio::task::{JoinSet, LocalSet};
 use wire::record::NewRecord;
 use world::World;
@@ -36,18 +36,18 @@ pub(crate) struct Args {
     only: Option<String>,
 }
 
-struct Measured {
+struct Measurement {
     per_second: f64,
     p99: Duration,
 }
 
 pub(crate) fn run(args: &Args) -> Result<()> {
     let klamm = || args.klamm.canonicalize().map(Product::Klamm);
-    let mut is_met = true;
+    let mut meets_targets = true;
     if args.only.as_deref() != Some("commits") {
         let mib = memory_of_ids(klamm()?)? as f64 / f64::from(1 << 20);
         println!("{IDS} transactional ids on one broker: {mib:.1} MiB more resident memory");
-        is_met &= mib <= 64.0;
+        meets_targets &= mib <= 64.0;
     }
     if args.only.as_deref() != Some("memory") {
         let clusters =
@@ -56,16 +56,19 @@ pub(crate) fn run(args: &Args) -> Result<()> {
             "| Producers | Klamm commits/s | Kafka commits/s | Ratio | Klamm p99 | Kafka p99 |"
         );
         for count in PRODUCERS {
-            let [ours, theirs] = compare(&clusters, count, args.seconds)?;
-            let ratio = ours.per_second / theirs.per_second;
+            let [klamm_result, kafka_result] = compare(&clusters, count, args.seconds)?;
+            let ratio = klamm_result.per_second / kafka_result.per_second;
             println!(
                 "| {count} | {:.0} | {:.0} | {ratio:.2} | {:.1?} | {:.1?} |",
-                ours.per_second, theirs.per_second, ours.p99, theirs.p99
+                klamm_result.per_second,
+                kafka_result.per_second,
+                klamm_result.p99,
+                kafka_result.p99
             );
-            is_met &= ratio >= 1.5 && ours.p99 <= theirs.p99;
+            meets_targets &= ratio >= 1.5 && klamm_result.p99 <= kafka_result.p99;
         }
     }
-    ensure!(is_met, "missed a target: 64 MiB, or 1.5 times Kafka's commits at no worse p99");
+    ensure!(meets_targets, "missed a target: 64 MiB, or 1.5 times Kafka's commits at no worse p99");
     Ok(())
 }
 
@@ -77,7 +80,7 @@ fn launch(product: Product, count: i32) -> Result<Cluster> {
             .map(|it| format!("add.partitions.to.txn.retry.backoff.{it}"))
             .into(),
     };
-    Cluster::launch(Spec {
+    Cluster::launch(ClusterSpec {
         count,
         product,
         network: None,
@@ -90,26 +93,26 @@ fn launch(product: Product, count: i32) -> Result<Cluster> {
 fn warm_up(product: Product, seconds: u64) -> Result<Cluster> {
     let cluster = launch(product, 3)?;
     cluster.create_topic(TOPIC, PARTITIONS)?;
-    cluster.settle(TOPIC)?;
+    cluster.wait_until_in_sync(TOPIC)?;
     measure(&cluster, 32, seconds)?;
     Ok(cluster)
 }
 
 /// Measures the clusters in turns, and returns each one's round with the median rate.
-fn compare(clusters: &[Cluster; 2], producers: i32, seconds: u64) -> Result<[Measured; 2]> {
+fn compare(clusters: &[Cluster; 2], producers: i32, seconds: u64) -> Result<[Measurement; 2]> {
     let mut rounds = [Vec::new(), Vec::new()];
     for _ in 0..ROUNDS {
         for (cluster, rounds) in clusters.iter().zip(&mut rounds) {
             rounds.push(measure(cluster, producers, seconds)?);
         }
     }
-    Ok(rounds.map(|mut rounds: Vec<Measured>| {
+    Ok(rounds.map(|mut rounds: Vec<Measurement>| {
         rounds.sort_by(|a, b| a.per_second.total_cmp(&b.per_second));
         rounds.swap_remove(ROUNDS / 2)
     }))
 }
 
-fn measure(cluster: &Cluster, count: i32, seconds: u64) -> Result<Measured> {
+fn measure(cluster: &Cluster, count: i32, seconds: u64) -> Result<Measurement> {
     let producers = with_clients(cluster, count, |client, index| {
         transact(client, index, Duration::from_secs(seconds))
     })?;
@@ -117,7 +120,7 @@ fn measure(cluster: &Cluster, count: i32, seconds: u64) -> Result<Measured> {
     let mut latencies = producers.concat();
     ensure!(!latencies.is_empty(), "no transaction was committed");
     latencies.sort();
-    Ok(Measured {
+    Ok(Measurement {
         per_second: producers.iter().map(rate).sum(),
         p99: latencies[latencies.len() * 99 / 100],
     })
@@ -147,7 +150,7 @@ async fn transact(
 fn memory_of_ids(product: Product) -> Result<u64> {
     const CLIENTS: i32 = 200;
     let cluster = launch(product, 1)?;
-    let resident = || e2e::process::memory(cluster.processes()[0], "VmRSS");
+    let resident = || e2e::process::memory_bytes(cluster.pids()[0], "VmRSS");
     let before = resident()?;
     with_clients(&cluster, CLIENTS, |client, index| async move {
         for round in 0..IDS / CLIENTS {

@@ -14,7 +14,7 @@ use world::{Disk, World};
 /// Layout of the data directory; a higher one comes from a newer Klamm and is refused.
 const FORMAT: u32 = 1;
 /// How often it is looked whether another process has left it.
-const LOOK: Duration = Duration::from_millis(250);
+const LOCK_RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Why a data directory cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -27,10 +27,10 @@ pub enum DataDirError {
     },
     /// It belongs to somebody else.
     #[error(
-        "{path} belongs to {key} {found}, this broker has {wanted}; hint: it is another broker's \
+        "{path} belongs to {key} {found}, this broker has {expected}; hint: it is another broker's \
          directory, or the configuration has changed"
     )]
-    Foreign {
+    IdentityMismatch {
         /// The directory.
         path: PathBuf,
         /// What differs.
@@ -38,14 +38,14 @@ pub enum DataDirError {
         /// What the directory says.
         found: String,
         /// What the configuration says.
-        wanted: String,
+        expected: String,
     },
     /// It was written by a newer version.
     #[error(
         "{path} has format {found}, but this version supports up to {FORMAT}; hint: run a newer \
          version of klamm"
     )]
-    Newer {
+    UnsupportedFormat {
         /// The directory.
         path: PathBuf,
         /// Its format.
@@ -56,7 +56,7 @@ pub enum DataDirError {
         "{path} is not a broker data directory: it has no meta.properties; hint: use the path in \
          the broker's log.dirs"
     )]
-    Nobodys {
+    NotADataDir {
         /// The directory.
         path: PathBuf,
     },
@@ -71,7 +71,7 @@ pub enum DataDirError {
     },
     /// The identity file is damaged.
     #[error("{path}: {problem}; hint: restore meta.properties from a backup")]
-    Damaged {
+    CorruptIdentity {
         /// The file.
         path: PathBuf,
         /// What is wrong.
@@ -117,28 +117,28 @@ pub(crate) struct DataDir {
 impl DataDir {
     /// Takes the directory, making it and its identity if it is new. Another process that has it is waited for, at
     /// most for `patience`.
-    pub(crate) async fn take(
+    pub(crate) async fn acquire(
         world: &World,
         path: &Path,
         node: BrokerId,
         cluster_id: Option<&str>,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<Self, DataDirError> {
-        let deadline = world.clock.tick().saturating_add(patience);
-        let mut is_told = false;
+        let deadline = world.clock.tick().saturating_add(timeout);
+        let mut warned = false;
         loop {
             match Self::open(world, path, node, cluster_id) {
                 Err(DataDirError::InUse { .. }) if world.clock.tick() < deadline => {
-                    if !std::mem::replace(&mut is_told, true) {
-                        let (path, seconds) = (path.display(), patience.as_secs());
+                    if !std::mem::replace(&mut warned, true) {
+                        let (path, seconds) = (path.display(), timeout.as_secs());
                         tracing::warn!(
                             %path, seconds,
                             "the data directory is in use by another klamm; waiting for it to exit"
                         );
                     }
-                    world.clock.sleep(LOOK).await;
+                    world.clock.sleep(LOCK_RETRY_INTERVAL).await;
                 }
-                taken => return taken,
+                result => return result,
             }
         }
     }
@@ -150,17 +150,17 @@ impl DataDir {
         cluster_id: Option<&str>,
     ) -> Result<Self, DataDirError> {
         let disk = &*world.disk;
-        let failed = |source| DataDirError::Io { path: path.to_owned(), source };
-        disk.create_dir_all_synced(path).map_err(failed)?;
+        let io_error = |source| DataDirError::Io { path: path.to_owned(), source };
+        disk.create_dir_all_synced(path).map_err(io_error)?;
         let lock = lock(disk, path)?;
-        let file = path.join(IDENTITY);
-        let has_copy = disk.exists(&path.join(IDENTITY_COPY)) && LogDir::was_used(disk, path);
+        let file = path.join(IDENTITY_FILE);
+        let has_copy = disk.exists(&path.join(IDENTITY_COPY_FILE)) && LogDir::was_used(disk, path);
         let (cluster_id, directory) = if disk.exists(&file) || has_copy {
             let identity = Identity::read(disk, path, &file)?;
             identity.check(path, node, cluster_id)?;
             // It would vote again in terms in which it has voted, or form a cluster without topics.
-            if LogDir::was_used(disk, path) && !disk.exists(&path.join(METADATA)) {
-                return Err(DataDirError::NoMetadata { path: path.join(METADATA) });
+            if LogDir::was_used(disk, path) && !disk.exists(&path.join(METADATA_DIR)) {
+                return Err(DataDirError::NoMetadata { path: path.join(METADATA_DIR) });
             }
             (identity.cluster_id, identity.directory)
         } else {
@@ -171,23 +171,26 @@ impl DataDir {
                 "# Whose directory this is. Do not edit.\nversion=1\nklamm.format={FORMAT}\n\
                  cluster.id={cluster_id}\nnode.id={node}\ndirectory.id={directory}\n"
             );
-            disk.write_atomic(&file, text.as_bytes()).map_err(failed)?;
+            disk.write_atomic(&file, text.as_bytes()).map_err(io_error)?;
             (cluster_id, directory)
         };
-        copy_identity(disk, path).map_err(failed)?;
+        copy_identity(disk, path).map_err(io_error)?;
         Ok(Self { path: path.to_owned(), cluster_id, directory, _lock: lock })
     }
 
     /// Takes the directory that a broker has left; says which.
-    pub(crate) fn existing(world: &World, path: &Path) -> Result<(Self, BrokerId), DataDirError> {
+    pub(crate) fn open_existing(
+        world: &World,
+        path: &Path,
+    ) -> Result<(Self, BrokerId), DataDirError> {
         let disk = &*world.disk;
-        let file = path.join(IDENTITY);
+        let file = path.join(IDENTITY_FILE);
         if !disk.exists(&file) {
-            return Err(DataDirError::Nobodys { path: path.to_owned() });
+            return Err(DataDirError::NotADataDir { path: path.to_owned() });
         }
         let lock = lock(disk, path)?;
         let Identity { node, cluster_id, directory } = Identity::read(disk, path, &file)?;
-        let node = node.parse().map(BrokerId).map_err(|_| DataDirError::Damaged {
+        let node = node.parse().map(BrokerId).map_err(|_| DataDirError::CorruptIdentity {
             path: file,
             problem: format!("node.id is not a number: {node}"),
         })?;
@@ -195,14 +198,14 @@ impl DataDir {
     }
 
     /// Where the quorum's files are.
-    pub(crate) fn metadata(&self) -> PathBuf {
-        self.path.join(METADATA)
+    pub(crate) fn metadata_dir(&self) -> PathBuf {
+        self.path.join(METADATA_DIR)
     }
 }
 
 /// Whether nobody has used a directory yet.
 pub(crate) fn is_new(disk: &dyn Disk, path: &Path) -> bool {
-    !disk.exists(&path.join(IDENTITY))
+    !disk.exists(&path.join(IDENTITY_FILE))
 }
 
 /// Whether the file system of a directory that this process has locked ignores the case of names.
@@ -213,7 +216,7 @@ pub(crate) fn ignores_case(disk: &dyn Disk, path: &Path) -> bool {
 /// Restores the identity file from its checksummed copy if they differ.
 fn restore_identity(disk: &dyn Disk, path: &Path) -> io::Result<()> {
     let (file, copy) =
-        (path.join(IDENTITY), disk.read(&path.join(IDENTITY_COPY)).unwrap_or_default());
+        (path.join(IDENTITY_FILE), disk.read(&path.join(IDENTITY_COPY_FILE)).unwrap_or_default());
     if let Some(text) = sealed::unseal(&copy)
         && (!disk.exists(&file) || disk.read(&file)? != text.as_bytes())
     {
@@ -225,14 +228,14 @@ fn restore_identity(disk: &dyn Disk, path: &Path) -> io::Result<()> {
 
 /// Makes that copy, unless it is current or the disk is full.
 fn copy_identity(disk: &dyn Disk, path: &Path) -> io::Result<()> {
-    let copy = path.join(IDENTITY_COPY);
-    let text = sealed::seal(&String::from_utf8_lossy(&disk.read(&path.join(IDENTITY))?));
+    let copy = path.join(IDENTITY_COPY_FILE);
+    let text = sealed::seal(&String::from_utf8_lossy(&disk.read(&path.join(IDENTITY_FILE))?));
     if disk.read(&copy).is_ok_and(|bytes| bytes == text.as_bytes()) {
         return Ok(());
     }
     match disk.write_atomic(&copy, text.as_bytes()) {
         Err(error) if world::disk::is_full(&error) && !disk.exists(&copy) => Ok(()),
-        written => written,
+        result => result,
     }
 }
 
@@ -245,15 +248,15 @@ fn lock(disk: &dyn Disk, path: &Path) -> Result<Box<dyn LockGuard>, DataDirError
 
 fn fresh_id(world: &World) -> Uuid {
     let mut id = [0; 16];
-    world.dice.fill("cluster-id", &mut id);
+    world.rng.fill("cluster-id", &mut id);
     Uuid(id)
 }
 
 /// Says whose the directory is.
-const IDENTITY: &str = "meta.properties";
+const IDENTITY_FILE: &str = "meta.properties";
 /// The same with a checksum.
-const IDENTITY_COPY: &str = "meta.properties.copy";
-const METADATA: &str = "__cluster_metadata";
+const IDENTITY_COPY_FILE: &str = "meta.properties.copy";
+const METADATA_DIR: &str = "__cluster_metadata";
 
 /// What that file says.
 struct Identity {
@@ -264,31 +267,32 @@ struct Identity {
 
 impl Identity {
     fn read(disk: &dyn Disk, path: &Path, file: &Path) -> Result<Self, DataDirError> {
-        let failed = |source| DataDirError::Io { path: path.into(), source };
-        let damaged = |problem: String| DataDirError::Damaged { path: file.to_owned(), problem };
-        restore_identity(disk, path).map_err(failed)?;
-        let text = String::from_utf8(disk.read(file).map_err(failed)?);
-        let text = text.map_err(|error| damaged(error.to_string()))?;
-        let said: BTreeMap<String, String> =
-            config::properties::parse(&text).map_err(|error| damaged(error.to_string()))?;
+        let io_error = |source| DataDirError::Io { path: path.into(), source };
+        let corrupt =
+            |problem: String| DataDirError::CorruptIdentity { path: file.to_owned(), problem };
+        restore_identity(disk, path).map_err(io_error)?;
+        let text = String::from_utf8(disk.read(file).map_err(io_error)?);
+        let text = text.map_err(|error| corrupt(error.to_string()))?;
+        let properties: BTreeMap<String, String> =
+            config::properties::parse(&text).map_err(|error| corrupt(error.to_string()))?;
         let get = |key: &str| {
-            let value = said.get(key).cloned();
-            value.ok_or_else(|| damaged(format!("{key} is missing")))
+            let value = properties.get(key).cloned();
+            value.ok_or_else(|| corrupt(format!("{key} is missing")))
         };
         // Java starts a properties file with an empty comment or the date.
-        if !said.contains_key("klamm.format")
-            && said.contains_key("version")
+        if !properties.contains_key("klamm.format")
+            && properties.contains_key("version")
             && !text.starts_with("# ")
         {
             return Err(DataDirError::Kafka { path: path.to_owned() });
         }
         let format = get("klamm.format")?;
         if format.parse::<u32>().map_or(true, |format| format > FORMAT) {
-            return Err(DataDirError::Newer { path: path.to_owned(), found: format });
+            return Err(DataDirError::UnsupportedFormat { path: path.to_owned(), found: format });
         }
         let directory = get("directory.id")?;
         let directory =
-            directory.parse().map_err(|error| damaged(format!("directory.id: {error}")))?;
+            directory.parse().map_err(|error| corrupt(format!("directory.id: {error}")))?;
         Ok(Self { node: get("node.id")?, cluster_id: get("cluster.id")?, directory })
     }
 
@@ -299,16 +303,16 @@ impl Identity {
         node: BrokerId,
         cluster_id: Option<&str>,
     ) -> Result<(), DataDirError> {
-        let foreign = |key, found: &str, wanted: String| {
+        let mismatch = |key, found: &str, expected: String| {
             let (path, found) = (path.to_owned(), found.to_owned());
-            Err(DataDirError::Foreign { path, key, found, wanted })
+            Err(DataDirError::IdentityMismatch { path, key, found, expected })
         };
         if self.node != node.to_string() {
-            return foreign("node.id", &self.node, node.to_string());
+            return mismatch("node.id", &self.node, node.to_string());
         }
         match cluster_id {
-            Some(wanted) if *wanted != *self.cluster_id => {
-                foreign("cluster.id", &self.cluster_id, wanted.to_owned())
+            Some(expected) if *expected != *self.cluster_id => {
+                mismatch("cluster.id", &self.cluster_id, expected.to_owned())
             }
             Some(_) | None => Ok(()),
         }

@@ -22,10 +22,10 @@ pub(crate) trait KafkaCode {
 impl KafkaCode for AppendError {
     fn code(&self) -> ErrorCode {
         match self {
-            Self::Refused(error) => error.code(),
+            Self::Rejected(error) => error.code(),
             Self::Sequence(error) => error.code(),
             Self::NotContiguous { .. }
-            | Self::EpochWentBack { .. }
+            | Self::StaleLeaderEpoch { .. }
             | Self::DiskFull { .. }
             | Self::Failed(_) => ErrorCode::KafkaStorageError,
         }
@@ -36,12 +36,12 @@ impl KafkaCode for AdmitError {
     fn code(&self) -> ErrorCode {
         match self {
             // A client that hears it splits the batch.
-            Self::Packed(CompressError::TooLarge { .. }) => ErrorCode::MessageTooLarge,
+            Self::Compression(CompressError::TooLarge { .. }) => ErrorCode::MessageTooLarge,
             // Clients retry CORRUPT_MESSAGE, which helps only if the bytes were damaged in transit.
-            Self::Damaged(BatchError::Cut { .. }) | Self::Packed(_) | Self::Magic(_) => {
+            Self::Corrupt(BatchError::Truncated { .. }) | Self::Compression(_) | Self::Magic(_) => {
                 ErrorCode::InvalidRecord
             }
-            Self::Damaged(_) => ErrorCode::CorruptMessage,
+            Self::Corrupt(_) => ErrorCode::CorruptMessage,
             Self::TooLarge { .. } | Self::TooSlowToValidate => ErrorCode::MessageTooLarge,
             Self::ExceedsSegment { .. } => ErrorCode::RecordListTooLarge,
             Self::InvalidRecord { .. } | Self::Records(_) => ErrorCode::InvalidRecord,
@@ -66,7 +66,7 @@ impl KafkaCode for ReadError {
         match self {
             Self::OutOfRange { .. } => ErrorCode::OffsetOutOfRange,
             // The segment went away between look-up and read: the client asks again.
-            Self::Gone(_) | Self::WouldBlock => ErrorCode::NotLeaderOrFollower,
+            Self::SegmentChanged(_) | Self::WouldBlock => ErrorCode::NotLeaderOrFollower,
             // Told to whoever reads, where a storage error is tried again in silence.
             Self::Corrupt { .. } => ErrorCode::CorruptMessage,
             Self::Io { .. } => ErrorCode::KafkaStorageError,
@@ -101,12 +101,12 @@ impl KafkaCode for GroupError {
 impl KafkaCode for CreateTopicError {
     fn code(&self) -> ErrorCode {
         match self {
-            Self::Duplicate | Self::Request(_) => ErrorCode::InvalidRequest,
+            Self::Duplicate | Self::InvalidRequest(_) => ErrorCode::InvalidRequest,
             Self::Name(_) => ErrorCode::InvalidTopic,
-            Self::Exists { .. } => ErrorCode::TopicAlreadyExists,
-            Self::Partitions { .. } => ErrorCode::InvalidPartitions,
+            Self::AlreadyExists { .. } => ErrorCode::TopicAlreadyExists,
+            Self::InvalidPartitions { .. } => ErrorCode::InvalidPartitions,
             Self::ReplicationFactor { .. } => ErrorCode::InvalidReplicationFactor,
-            Self::Assignment(_) => ErrorCode::InvalidReplicaAssignment,
+            Self::InvalidAssignment(_) => ErrorCode::InvalidReplicaAssignment,
             Self::TooManyPartitions { .. } => ErrorCode::PolicyViolation,
             Self::NullConfig { .. } | Self::Config(_) => ErrorCode::InvalidConfig,
         }
@@ -129,9 +129,9 @@ impl KafkaCode for CreatePartitionsError {
         match self {
             Self::Duplicate => ErrorCode::InvalidRequest,
             Self::UnknownTopic { .. } => ErrorCode::UnknownTopicOrPartition,
-            Self::Internal | Self::NotMore { .. } => ErrorCode::InvalidPartitions,
+            Self::Internal | Self::NotIncreased { .. } => ErrorCode::InvalidPartitions,
             Self::ReplicationFactor { .. } => ErrorCode::InvalidReplicationFactor,
-            Self::Assignment(_) => ErrorCode::InvalidReplicaAssignment,
+            Self::InvalidAssignment(_) => ErrorCode::InvalidReplicaAssignment,
             Self::TooManyPartitions { .. } => ErrorCode::PolicyViolation,
         }
     }
@@ -156,7 +156,7 @@ impl KafkaCode for ReassignError {
             Self::UnknownPartition => ErrorCode::UnknownTopicOrPartition,
             Self::Duplicate => ErrorCode::InvalidRequest,
             Self::NotInProgress => ErrorCode::NoReassignmentInProgress,
-            Self::Assignment(_) => ErrorCode::InvalidReplicaAssignment,
+            Self::InvalidAssignment(_) => ErrorCode::InvalidReplicaAssignment,
             Self::ReplicationFactor { .. } => ErrorCode::InvalidReplicationFactor,
         }
     }
@@ -204,27 +204,28 @@ impl KafkaCode for ForgetBrokerError {
     fn code(&self) -> ErrorCode {
         match self {
             Self::Unregister(UnregisterBrokerError::Unknown(unknown)) => unknown.code(),
-            Self::Unregister(UnregisterBrokerError::Running { .. })
-            | Self::HoldsReplicas { .. } => ErrorCode::InvalidRequest,
+            Self::Unregister(UnregisterBrokerError::Running { .. }) | Self::HasReplicas { .. } => {
+                ErrorCode::InvalidRequest
+            }
         }
     }
 }
 
 impl KafkaCode for UpdateFeaturesError {
     fn code(&self) -> ErrorCode {
-        match self.why {
+        match self.reason {
             FeatureProblem::Duplicate => ErrorCode::InvalidRequest,
             FeatureProblem::Unknown
             | FeatureProblem::Transactions
             | FeatureProblem::Groups
             | FeatureProblem::Schemas
             | FeatureProblem::Controller(_)
-            | FeatureProblem::Secured
+            | FeatureProblem::HasSecurityState
             | FeatureProblem::Broker { .. }
             | FeatureProblem::Downgrade(_)
             | FeatureProblem::Upgrade(_)
             | FeatureProblem::Tiered(_)
-            | FeatureProblem::Lost(_) => ErrorCode::InvalidUpdateVersion,
+            | FeatureProblem::WouldLoseState(_) => ErrorCode::InvalidUpdateVersion,
         }
     }
 }
@@ -237,7 +238,7 @@ impl KafkaCode for AlterPartitionError {
             Self::NotController => ErrorCode::NotController,
             Self::FencedLeaderEpoch { .. } => ErrorCode::FencedLeaderEpoch,
             Self::InvalidUpdateVersion { .. } => ErrorCode::InvalidUpdateVersion,
-            Self::Request(_) => ErrorCode::InvalidRequest,
+            Self::InvalidRequest(_) => ErrorCode::InvalidRequest,
             Self::IneligibleReplica { .. } => ErrorCode::IneligibleReplica,
             Self::NewLeaderElected => ErrorCode::NewLeaderElected,
         }
@@ -249,7 +250,7 @@ impl KafkaCode for AcquireLeaseError {
         match self {
             Self::Held(_) | Self::Unsafe { .. } => ErrorCode::PolicyViolation,
             Self::UnknownBroker(unknown) => unknown.code(),
-            Self::Request(_) => ErrorCode::InvalidRequest,
+            Self::InvalidRequest(_) => ErrorCode::InvalidRequest,
         }
     }
 }
@@ -264,7 +265,7 @@ impl KafkaCode for CommitTierError {
             Self::NotController => ErrorCode::NotController,
             Self::FencedLeaderEpoch { .. } => ErrorCode::FencedLeaderEpoch,
             Self::InvalidUpdateVersion { .. } => ErrorCode::InvalidUpdateVersion,
-            Self::Request(_) => ErrorCode::InvalidRequest,
+            Self::InvalidRequest(_) => ErrorCode::InvalidRequest,
         }
     }
 }

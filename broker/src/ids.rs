@@ -13,7 +13,7 @@ impl PartitionId {
     /// The shard, of `shards`, that owns this partition. Neighbours lie on different shards.
     pub(crate) fn shard(self, shards: usize) -> usize {
         let low: [u8; 8] = self.topic.0[8..].try_into().expect("eight of sixteen bytes");
-        let spread = u64::from_be_bytes(low).wrapping_add(u64::from(self.index.unsigned_abs()));
-        usize::try_from(spread % shards as u64).expect("below the number of shards")
+        let hash = u64::from_be_bytes(low).wrapping_add(u64::from(self.index.unsigned_abs()));
+        usize::try_from(hash % shards as u64).expect("below the number of shards")
     }
 }

@@ -42,6 +42,6 @@ mod transactions;
 pub use api::LogLevels;
 pub use data_dir::DataDirError;
 pub use exporter::metrics;
-pub use quorum::{Found, RecoverError, Recovery};
-pub use server::{Broker, Running, StartError};
+pub use quorum::{RecoverError, Recovery, RecoveryInfo};
+pub use server::{Broker, RunningBroker, StartError};
 pub use trace::{Outcome, Span};

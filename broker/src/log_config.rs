@@ -1,8 +1,8 @@
 //! What a log obeys, from the settings of its topic and broker.
 
 use config::{BrokerConfig, Compression, TopicConfig};
-use engine::log::{LogConfig, Tiering};
-use wire::record::{Codec, Packing};
+use engine::log::{LogConfig, TieringConfig};
+use wire::record::{Codec, CompressionConfig};
 
 use crate::ids::PartitionId;
 
@@ -22,8 +22,8 @@ pub(crate) fn log_config(topic: &TopicConfig, broker: &BrokerConfig, id: Partiti
         retention_ms: (topic.retention_ms >= 0).then_some(topic.retention_ms),
         retention_bytes: u64::try_from(topic.retention_bytes).ok(),
         max_message_bytes: unsigned(topic.max_message_bytes),
-        packing: packing(topic),
-        record_bytes_max: usize::try_from(topic.max_decompressed_message_bytes).unwrap_or(0),
+        compression: compression(topic),
+        max_record_bytes: usize::try_from(topic.max_decompressed_message_bytes).unwrap_or(0),
         timestamp_type: match topic.message_timestamp_type {
             config::TimestampType::CreateTime => wire::record::TimestampType::CreateTime,
             config::TimestampType::LogAppendTime => wire::record::TimestampType::LogAppendTime,
@@ -36,10 +36,10 @@ pub(crate) fn log_config(topic: &TopicConfig, broker: &BrokerConfig, id: Partiti
         compaction_lag_max_ms: topic.max_compaction_lag_ms,
         tombstone_retention_ms: topic.delete_retention_ms,
         delete: topic.cleanup_policy.delete,
-        validate_packed: topic.validate_compressed,
+        validate_compressed: topic.validate_compressed,
         producer_id_expiration_ms: i64::from(broker.producer_id_expiration_ms),
-        tiering: topic.remote_storage_enable.then_some(Tiering {
-            copies: !topic.remote_log_copy_disable,
+        tiering: topic.remote_storage_enable.then_some(TieringConfig {
+            copy_enabled: !topic.remote_log_copy_disable,
             local_retention_ms: topic.local_retention_ms,
             local_retention_bytes: topic.local_retention_bytes,
             copy_lag_ms: topic.remote_copy_lag_ms,
@@ -49,7 +49,7 @@ pub(crate) fn log_config(topic: &TopicConfig, broker: &BrokerConfig, id: Partiti
 }
 
 /// How the broker packs what producers sent in another way; `None` if it keeps that.
-fn packing(topic: &TopicConfig) -> Option<Packing> {
+fn compression(topic: &TopicConfig) -> Option<CompressionConfig> {
     let (codec, level) = match topic.compression_type {
         Compression::Producer => return None,
         Compression::Uncompressed => (Codec::None, None),
@@ -60,7 +60,7 @@ fn packing(topic: &TopicConfig) -> Option<Packing> {
     };
     // -1 leaves gzip's to the codec; zstd has negative ones.
     let level = level.filter(|level| codec != Codec::Gzip || *level > 0);
-    Some(Packing { codec, level })
+    Some(CompressionConfig { codec, level })
 }
 
 /// A part of `segment.jitter.ms`: another one for each partition, the same whenever it is asked for.
@@ -93,39 +93,42 @@ mod tests {
     }
 
     #[test]
-    fn the_defaults_are_those_of_a_log() {
+    fn default_settings_match_the_default_log_config() {
         assert_eq!(config(&[], 0), LogConfig::default());
     }
 
     #[test]
-    fn a_codec_brings_its_level() {
-        let packing = |name, level: Option<(&str, &str)>| {
+    fn each_codec_uses_its_own_compression_level() {
+        let compression = |name, level: Option<(&str, &str)>| {
             let level = level.into_iter();
             config(&[("compression.type", name)].into_iter().chain(level).collect::<Vec<_>>(), 0)
-                .packing
+                .compression
         };
-        let some = |codec, level| Some(Packing { codec, level });
-        assert_eq!(packing("producer", None), None);
-        assert_eq!(packing("uncompressed", None), some(Codec::None, None));
-        assert_eq!(packing("gzip", None), some(Codec::Gzip, None));
+        let expected = |codec, level| Some(CompressionConfig { codec, level });
+        assert_eq!(compression("producer", None), None);
+        assert_eq!(compression("uncompressed", None), expected(Codec::None, None));
+        assert_eq!(compression("gzip", None), expected(Codec::Gzip, None));
         let gzip = Some(("compression.gzip.level", "9"));
-        assert_eq!(packing("gzip", gzip), some(Codec::Gzip, Some(9)));
+        assert_eq!(compression("gzip", gzip), expected(Codec::Gzip, Some(9)));
         let zstd = Some(("compression.zstd.level", "-7"));
-        assert_eq!(packing("zstd", zstd), some(Codec::Zstd, Some(-7)));
-        assert_eq!(packing("lz4", zstd), some(Codec::Lz4, None));
-        assert_eq!(packing("snappy", None), some(Codec::Snappy, None));
+        assert_eq!(compression("zstd", zstd), expected(Codec::Zstd, Some(-7)));
+        assert_eq!(compression("lz4", zstd), expected(Codec::Lz4, None));
+        assert_eq!(compression("snappy", None), expected(Codec::Snappy, None));
     }
 
     #[test]
-    fn partitions_roll_at_different_times_and_each_always_at_the_same() {
+    fn segment_jitter_is_deterministic_and_differs_between_partitions() {
         let jitter = |index| {
             let overrides = [("segment.jitter.ms", "1000"), ("segment.ms", "5000")];
             config(&overrides, index).segment_jitter_ms
         };
-        let drawn: BTreeSet<i64> = (0..100).map(jitter).collect();
-        assert!(drawn.len() > 80 && drawn.iter().all(|ms| (0..1000).contains(ms)), "{drawn:?}");
+        let jitters: BTreeSet<i64> = (0..100).map(jitter).collect();
+        assert!(
+            jitters.len() > 80 && jitters.iter().all(|ms| (0..1000).contains(ms)),
+            "{jitters:?}"
+        );
         assert_eq!(jitter(7), jitter(7));
-        let more_than_all = [("segment.jitter.ms", "1000"), ("segment.ms", "10")];
-        assert!(config(&more_than_all, 3).segment_jitter_ms < 10);
+        let above_segment_ms = [("segment.jitter.ms", "1000"), ("segment.ms", "10")];
+        assert!(config(&above_segment_ms, 3).segment_jitter_ms < 10);
     }
 }

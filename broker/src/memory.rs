@@ -35,57 +35,57 @@ const CGROUPS: [(&str, &str, &str); 2] = [
     ("memory", "/sys/fs/cgroup/memory", "memory.limit_in_bytes"),
 ];
 /// What requests, caches and queues share at most, if nobody says how much.
-const DEFAULT_MAX: i64 = 512 << 20;
+const DEFAULT_MEMORY_MAX: i64 = 512 << 20;
 
 /// What requests may hold, in bytes: a share of the memory that the process may use.
 pub(crate) fn request_budget(broker: &BrokerConfig, disk: &dyn Disk) -> usize {
-    let asked = broker.queued_max_request_bytes;
+    let configured = broker.queued_max_request_bytes;
     // 0 is no bound in Kafka. Taken at its word, one request at a time would wait for others that are not read.
-    let bytes = if asked > 0 { asked } else { memory_of(broker, disk) / 2 };
+    let bytes = if configured > 0 { configured } else { total_budget(broker, disk) / 2 };
     usize::try_from(bytes).unwrap_or(usize::MAX)
 }
 
 /// What records in answers to consumers may hold.
-pub(crate) fn answer_budget(broker: &BrokerConfig, disk: &dyn Disk) -> usize {
-    usize::try_from(memory_of(broker, disk) / 4).unwrap_or(usize::MAX)
+pub(crate) fn response_budget(broker: &BrokerConfig, disk: &dyn Disk) -> usize {
+    usize::try_from(total_budget(broker, disk) / 4).unwrap_or(usize::MAX)
 }
 
 /// What the caches of recent records may hold: `klamm.tail.cache.bytes`, scaled down on a small broker. A cached batch
 /// can keep a request of four times its size in memory.
 pub(crate) fn tail_budget(broker: &BrokerConfig, disk: &dyn Disk) -> usize {
-    let memory = memory_of(broker, disk);
-    let limit = if memory < DEFAULT_MAX { memory / 8 } else { i64::MAX };
+    let memory = total_budget(broker, disk);
+    let limit = if memory < DEFAULT_MEMORY_MAX { memory / 8 } else { i64::MAX };
     usize::try_from(broker.tail_cache_bytes.min(limit)).unwrap_or(0)
 }
 
 /// What members of groups may bring, which is little, but for those who mean harm.
 pub(crate) fn member_budget(broker: &BrokerConfig, disk: &dyn Disk) -> usize {
-    usize::try_from(memory_of(broker, disk) / 8).unwrap_or(usize::MAX)
+    usize::try_from(total_budget(broker, disk) / 8).unwrap_or(usize::MAX)
 }
 
 /// The budget for groups and their committed offsets, which outlive the members.
 pub(crate) fn offset_budget(broker: &BrokerConfig, disk: &dyn Disk) -> usize {
-    usize::try_from(memory_of(broker, disk) / 2).unwrap_or(usize::MAX)
+    usize::try_from(total_budget(broker, disk) / 2).unwrap_or(usize::MAX)
 }
 
 /// What the table of keys of a log may take that is compacted: one on disk at a time, and one in the bucket.
 pub(crate) fn cleaner_budget(broker: &BrokerConfig, disk: &dyn Disk) -> usize {
     let tables = 1 + i64::from(broker.tier_bucket.is_some());
-    usize::try_from(memory_of(broker, disk) / 8 / tables).unwrap_or(usize::MAX)
+    usize::try_from(total_budget(broker, disk) / 8 / tables).unwrap_or(usize::MAX)
 }
 
 /// Bytes for the state of idempotent producers, over all logs.
 pub(crate) fn producer_budget(broker: &BrokerConfig, disk: &dyn Disk) -> usize {
-    usize::try_from(memory_of(broker, disk) / 8).unwrap_or(usize::MAX)
+    usize::try_from(total_budget(broker, disk) / 8).unwrap_or(usize::MAX)
 }
 
-fn memory_of(broker: &BrokerConfig, disk: &dyn Disk) -> i64 {
-    if broker.memory_bytes > 0 { broker.memory_bytes } else { default_share(disk) }
+fn total_budget(broker: &BrokerConfig, disk: &dyn Disk) -> i64 {
+    if broker.memory_bytes > 0 { broker.memory_bytes } else { default_budget(disk) }
 }
 
 /// What requests, caches and queues share, if nobody says how much: half of what a container may use.
-fn default_share(disk: &dyn Disk) -> i64 {
-    share_of(cgroup_limit(disk))
+fn default_budget(disk: &dyn Disk) -> i64 {
+    budget_for_limit(cgroup_limit(disk))
 }
 
 /// The limit for the metadata's estimated memory.
@@ -102,17 +102,17 @@ impl MetadataBudget {
     }
 
     pub(crate) fn limit(self, broker: &BrokerConfig) -> u64 {
-        let set = broker.metadata_memory_bytes;
-        (if set > 0 { set } else { self.default }).unsigned_abs()
+        let configured = broker.metadata_memory_bytes;
+        (if configured > 0 { configured } else { self.default }).unsigned_abs()
     }
 }
 
 fn cgroup_limit(disk: &dyn Disk) -> Option<i64> {
     let read = |path: &Path| String::from_utf8(disk.read(path).ok()?).ok();
-    let own = read(Path::new("/proc/self/cgroup")).unwrap_or_default();
+    let cgroups = read(Path::new("/proc/self/cgroup")).unwrap_or_default();
     // A container sees its cgroup at the mount point. A service has one further down, and any parent may set the limit.
     let files = CGROUPS.iter().flat_map(|(controller, mount, file)| {
-        let path = own
+        let path = cgroups
             .lines()
             .find_map(|line| line.split_once(':')?.1.strip_prefix(controller)?.strip_prefix(":/"));
         Path::new(path.unwrap_or(""))
@@ -122,29 +122,29 @@ fn cgroup_limit(disk: &dyn Disk) -> Option<i64> {
     files.filter_map(|file| read(&file)?.trim().parse().ok()).min()
 }
 
-fn share_of(limit: Option<i64>) -> i64 {
-    limit.map_or(DEFAULT_MAX, |limit| (limit / 2).clamp(1, DEFAULT_MAX))
+fn budget_for_limit(limit: Option<i64>) -> i64 {
+    limit.map_or(DEFAULT_MEMORY_MAX, |limit| (limit / 2).clamp(1, DEFAULT_MEMORY_MAX))
 }
 
 /// Bytes are counted in units, so that a 32-bit permit count reaches past any budget.
 const UNIT_BYTES: usize = 1024;
 /// One part of so many is for what is no Produce, and another for what is none on internal listeners.
-const OTHERS_SHARE: usize = 8;
+const NON_PRODUCE_DIVISOR: usize = 8;
 /// One part of so many of what is free is for one answer.
-const ANSWER_SHARE: i64 = 4;
+const RESPONSE_DIVISOR: i64 = 4;
 
 /// Hands out the budget for request frames.
 #[derive(Clone)]
-pub(crate) struct Governor {
-    produce: Budget,
-    others: Budget,
+pub(crate) struct MemoryPool {
+    produce: SubPool,
+    non_produce: SubPool,
     /// Takes the place of `others` on internal listeners.
-    internal: Budget,
+    internal: SubPool,
     waits: Arc<Counter>,
 }
 
 #[derive(Clone)]
-struct Budget {
+struct SubPool {
     units: Arc<Semaphore>,
     total: usize,
     /// What one frame is charged at most.
@@ -152,52 +152,52 @@ struct Budget {
 }
 
 /// A part of the budget, given back when dropped.
-pub(crate) struct Grant {
+pub(crate) struct MemoryPermit {
     _permit: OwnedSemaphorePermit,
 }
 
-impl Governor {
+impl MemoryPool {
     /// A budget of `bytes`.
     pub(crate) fn new(bytes: usize) -> Self {
-        let share = bytes / OTHERS_SHARE;
+        let share = bytes / NON_PRODUCE_DIVISOR;
         // Long polls keep their part for as long as they wait: whoever waits for all of it may wait for ever, and with it
         // everybody behind.
-        let others = || Budget::new(share).with_frames_up_to(2);
-        let produce = Budget::new(bytes - 2 * share);
-        Self { produce, others: others(), internal: others(), waits: Arc::default() }
+        let non_produce = || SubPool::new(share).with_concurrent_frames(2);
+        let produce = SubPool::new(bytes - 2 * share);
+        Self { produce, non_produce: non_produce(), internal: non_produce(), waits: Arc::default() }
     }
 
     /// The same, as internal listeners see it.
     pub(crate) fn internal(&self) -> Self {
-        Self { others: self.internal.clone(), ..self.clone() }
+        Self { non_produce: self.internal.clone(), ..self.clone() }
     }
 
     /// Admits `bytes` of a request at once, or not at all.
-    pub(crate) fn try_admit(&self, api: i16, bytes: usize) -> Option<Grant> {
-        let budget = self.budget(api);
-        match Arc::clone(&budget.units).try_acquire_many_owned(budget.units_for(bytes)) {
-            Ok(permit) => Some(Grant { _permit: permit }),
+    pub(crate) fn try_acquire(&self, api: i16, bytes: usize) -> Option<MemoryPermit> {
+        let sub_pool = self.sub_pool(api);
+        match Arc::clone(&sub_pool.units).try_acquire_many_owned(sub_pool.units_for(bytes)) {
+            Ok(permit) => Some(MemoryPermit { _permit: permit }),
             Err(TryAcquireError::NoPermits | TryAcquireError::Closed) => None,
         }
     }
 
     /// Waits, in order of asking, until `bytes` of a request fit.
-    pub(crate) async fn admit(self, api: i16, bytes: usize) -> Grant {
-        self.waits.one();
-        let budget = self.budget(api);
-        let units = budget.units_for(bytes);
-        let permit = Arc::clone(&budget.units).acquire_many_owned(units).await;
-        Grant { _permit: permit.expect("the semaphore is never closed") }
+    pub(crate) async fn acquire(self, api: i16, bytes: usize) -> MemoryPermit {
+        self.waits.inc();
+        let sub_pool = self.sub_pool(api);
+        let units = sub_pool.units_for(bytes);
+        let permit = Arc::clone(&sub_pool.units).acquire_many_owned(units).await;
+        MemoryPermit { _permit: permit.expect("the semaphore is never closed") }
     }
 
     /// Bytes of the budget that are in use.
     pub(crate) fn used(&self) -> usize {
-        self.produce.used() + self.others.used() + self.internal.used()
+        self.produce.used() + self.non_produce.used() + self.internal.used()
     }
 
     /// Bytes that it has.
     pub(crate) fn total(&self) -> usize {
-        (self.produce.total + self.others.total + self.internal.total) * UNIT_BYTES
+        (self.produce.total + self.non_produce.total + self.internal.total) * UNIT_BYTES
     }
 
     /// How many requests had to wait for memory, since the start.
@@ -205,25 +205,25 @@ impl Governor {
         self.waits.get()
     }
 
-    fn budget(&self, api: i16) -> &Budget {
-        if api == ApiKey::Produce as i16 { &self.produce } else { &self.others }
+    fn sub_pool(&self, api: i16) -> &SubPool {
+        if api == ApiKey::Produce as i16 { &self.produce } else { &self.non_produce }
     }
 }
 
 /// A budget that nobody waits for: whoever has one asks for less, or later.
 #[derive(Clone)]
-pub(crate) struct Allowance {
+pub(crate) struct MemoryBudget {
     total: i64,
     free: Arc<AtomicI64>,
 }
 
 /// A part of the budget, given back when dropped.
-pub(crate) struct Held {
+pub(crate) struct Reservation {
     bytes: i64,
     free: Arc<AtomicI64>,
 }
 
-impl Allowance {
+impl MemoryBudget {
     /// A budget of `bytes`.
     pub(crate) fn new(bytes: usize) -> Self {
         let total = i64::try_from(bytes).unwrap_or(i64::MAX);
@@ -231,11 +231,11 @@ impl Allowance {
     }
 
     /// As much of `wanted` as one may have now who does not need it all, maybe nothing.
-    pub(crate) fn hold(&self, wanted: usize) -> Held {
-        let mut held = Held { bytes: 0, free: Arc::clone(&self.free) };
-        let most = self.free.load(Ordering::Relaxed).max(0) / ANSWER_SHARE;
-        held.keep(wanted.min(usize::try_from(most).unwrap_or(usize::MAX)));
-        held
+    pub(crate) fn reserve(&self, requested: usize) -> Reservation {
+        let mut reservation = Reservation { bytes: 0, free: Arc::clone(&self.free) };
+        let limit = self.free.load(Ordering::Relaxed).max(0) / RESPONSE_DIVISOR;
+        reservation.resize(requested.min(usize::try_from(limit).unwrap_or(usize::MAX)));
+        reservation
     }
 
     /// Bytes that are not in use.
@@ -255,19 +255,19 @@ impl Allowance {
     }
 }
 
-impl Held {
+impl Reservation {
     /// Keeps this part of the budget until `bytes` are dropped.
     pub(crate) fn attach(self, bytes: Bytes) -> Bytes {
         struct Charged {
             bytes: Bytes,
-            _held: Held,
+            _reservation: Reservation,
         }
         impl AsRef<[u8]> for Charged {
             fn as_ref(&self) -> &[u8] {
                 &self.bytes
             }
         }
-        Bytes::from_owner(Charged { bytes, _held: self })
+        Bytes::from_owner(Charged { bytes, _reservation: self })
     }
 
     /// How many bytes it is.
@@ -276,27 +276,27 @@ impl Held {
     }
 
     /// It was less that was needed; or more, by a batch that is larger than what was left.
-    pub(crate) fn keep(&mut self, bytes: usize) {
+    pub(crate) fn resize(&mut self, bytes: usize) {
         let bytes = i64::try_from(bytes).unwrap_or(i64::MAX);
         self.free.fetch_add(self.bytes - bytes, Ordering::Relaxed);
         self.bytes = bytes;
     }
 }
 
-impl Drop for Held {
+impl Drop for Reservation {
     fn drop(&mut self) {
         self.free.fetch_add(self.bytes, Ordering::Relaxed);
     }
 }
 
-impl Budget {
+impl SubPool {
     fn new(bytes: usize) -> Self {
         let total = (bytes / UNIT_BYTES).clamp(1, Semaphore::MAX_PERMITS);
         Self { units: Arc::new(Semaphore::new(total)), total, frame_max: total }
     }
 
     /// As many of the largest frames run at once.
-    fn with_frames_up_to(self, count: usize) -> Self {
+    fn with_concurrent_frames(self, count: usize) -> Self {
         Self { frame_max: (self.total / count).max(1), ..self }
     }
 
@@ -316,77 +316,78 @@ mod tests {
     use config::{Properties, Settings};
     use world::real::RealDisk;
 
-    use super::{Allowance, DEFAULT_MAX, Governor, request_budget, share_of};
+    use super::{DEFAULT_MEMORY_MAX, MemoryBudget, MemoryPool, budget_for_limit, request_budget};
 
     const PRODUCE: i16 = 0;
     const FETCH: i16 = 1;
 
     #[test]
-    fn no_bytes_for_requests_are_as_many_as_there_can_be() {
-        for (asked, budget) in [("-1", 500), ("0", 500), ("300", 300)] {
-            let settings = [("klamm.memory.bytes", "1000"), ("queued.max.request.bytes", asked)];
+    fn non_positive_queued_max_request_bytes_uses_the_default_budget() {
+        for (configured, budget) in [("-1", 500), ("0", 500), ("300", 300)] {
+            let settings =
+                [("klamm.memory.bytes", "1000"), ("queued.max.request.bytes", configured)];
             let settings = settings.map(|(key, value)| (key.to_owned(), value.to_owned()));
             let settings = Settings::resolve(Properties::from(settings)).unwrap();
             let disk = RealDisk::new("boot_id".into());
-            assert_eq!(request_budget(&settings.broker, &disk), budget, "{asked}");
+            assert_eq!(request_budget(&settings.broker, &disk), budget, "{configured}");
         }
     }
 
     #[test]
-    fn a_container_gives_half_of_what_it_may_use() {
-        assert_eq!(share_of(Some(128 << 20)), 64 << 20);
+    fn default_budget_is_half_of_the_container_limit() {
+        assert_eq!(budget_for_limit(Some(128 << 20)), 64 << 20);
         // Version 1 says that there is no limit by a number that no machine has.
         for unlimited in [None, Some(i64::MAX - 4095), Some(64 << 30)] {
-            assert_eq!(share_of(unlimited), DEFAULT_MAX);
+            assert_eq!(budget_for_limit(unlimited), DEFAULT_MEMORY_MAX);
         }
     }
 
     #[test]
-    fn a_spent_budget_admits_nothing_until_something_is_given_back() {
-        let governor = Governor::new(64 * 1024);
-        let grant = governor.try_admit(PRODUCE, 46 * 1024).expect("fits");
-        assert!(governor.try_admit(PRODUCE, 3 * 1024).is_none());
-        assert_eq!(governor.used(), 46 * 1024);
-        drop(grant);
-        assert!(governor.try_admit(PRODUCE, 3 * 1024).is_some());
+    fn exhausted_pool_admits_nothing_until_memory_is_released() {
+        let pool = MemoryPool::new(64 * 1024);
+        let permit = pool.try_acquire(PRODUCE, 46 * 1024).expect("fits");
+        assert!(pool.try_acquire(PRODUCE, 3 * 1024).is_none());
+        assert_eq!(pool.used(), 46 * 1024);
+        drop(permit);
+        assert!(pool.try_acquire(PRODUCE, 3 * 1024).is_some());
     }
 
     #[test]
     fn a_frame_larger_than_the_budget_runs_alone() {
-        let governor = Governor::new(64 * 1024);
-        let whole = governor.try_admit(PRODUCE, 1024 * 1024);
-        assert!(whole.is_some());
-        assert!(governor.try_admit(PRODUCE, 1).is_none());
+        let pool = MemoryPool::new(64 * 1024);
+        let oversized = pool.try_acquire(PRODUCE, 1024 * 1024);
+        assert!(oversized.is_some());
+        assert!(pool.try_acquire(PRODUCE, 1).is_none());
     }
 
     #[test]
-    fn answers_get_a_part_of_what_is_left_and_a_batch_in_any_case() {
-        let answers = Allowance::new(160);
-        let mut first = answers.hold(80);
-        let mut second = answers.hold(80);
-        assert_eq!((first.bytes(), second.bytes(), answers.hold(5).bytes()), (40, 30, 5));
-        second.keep(150);
-        assert_eq!((answers.hold(80).bytes(), answers.used()), (0, 190));
-        first.keep(2);
-        assert_eq!(answers.hold(80).bytes(), 2);
+    fn responses_get_a_fraction_of_the_free_budget_and_may_overdraw_it() {
+        let responses = MemoryBudget::new(160);
+        let mut first = responses.reserve(80);
+        let mut second = responses.reserve(80);
+        assert_eq!((first.bytes(), second.bytes(), responses.reserve(5).bytes()), (40, 30, 5));
+        second.resize(150);
+        assert_eq!((responses.reserve(80).bytes(), responses.used()), (0, 190));
+        first.resize(2);
+        assert_eq!(responses.reserve(80).bytes(), 2);
         drop((first, second));
-        assert_eq!(answers.used(), 0);
+        assert_eq!(responses.used(), 0);
     }
 
     #[test]
-    fn producers_leave_room_for_those_who_copy_what_they_sent() {
-        let governor = Governor::new(64 * 1024);
-        let _whole = governor.try_admit(PRODUCE, 1024 * 1024);
-        let fetch = governor.try_admit(FETCH, 4 * 1024);
-        let other = governor.try_admit(FETCH, 4 * 1024);
-        assert!(fetch.is_some() && other.is_some() && governor.try_admit(FETCH, 1).is_none());
-        assert!(governor.internal().try_admit(FETCH, 1).is_some(), "a part of their own");
+    fn producers_cannot_starve_replica_fetches() {
+        let pool = MemoryPool::new(64 * 1024);
+        let _oversized = pool.try_acquire(PRODUCE, 1024 * 1024);
+        let fetch = pool.try_acquire(FETCH, 4 * 1024);
+        let other = pool.try_acquire(FETCH, 4 * 1024);
+        assert!(fetch.is_some() && other.is_some() && pool.try_acquire(FETCH, 1).is_none());
+        assert!(pool.internal().try_acquire(FETCH, 1).is_some(), "a part of their own");
     }
 
     #[test]
-    fn a_large_frame_does_not_wait_for_those_that_wait_themselves() {
-        let governor = Governor::new(64 * 1024);
-        let _long_poll = governor.try_admit(FETCH, 1).expect("fits");
-        assert!(governor.try_admit(FETCH, 1024 * 1024).is_some());
+    fn large_frame_does_not_wait_for_long_polls() {
+        let pool = MemoryPool::new(64 * 1024);
+        let _long_poll = pool.try_acquire(FETCH, 1).expect("fits");
+        assert!(pool.try_acquire(FETCH, 1024 * 1024).is_some());
     }
 }

@@ -7,7 +7,7 @@ use world::{World, watch};
 
 use crate::ids::PartitionId;
 use crate::lifecycle::Lifecycle;
-use crate::metadata::{AppliedMetadataOffset, Recent, State};
+use crate::metadata::{AppliedMetadataOffset, RecentDecisions, State};
 use crate::peer::PeerConnector;
 use crate::quorum::Leadership;
 use crate::security::Security;
@@ -24,7 +24,7 @@ pub(crate) struct Node {
     pub(crate) leaderships: watch::Receiver<Leadership>,
     pub(crate) applied: AppliedMetadataOffset,
     /// The latest metadata records, for nodes that fetch them from this one.
-    pub(crate) recent: Arc<Recent>,
+    pub(crate) recent: Arc<RecentDecisions>,
 }
 
 impl Node {
@@ -61,10 +61,14 @@ impl Node {
     /// requests. It must be a live broker: the active controller may be a dedicated one, or still be loading its
     /// logs.
     pub(crate) fn advertised_controller(&self) -> BrokerId {
-        let known = self.leadership().leader.unwrap_or(self.id);
+        let preferred = self.leadership().leader.unwrap_or(self.id);
         let image = &self.state().image;
         // The first live one, unless the known one is among them.
-        image.live_brokers().map(|(id, _)| id).min_by_key(|id| *id != known).unwrap_or(known)
+        image
+            .live_brokers()
+            .map(|(id, _)| id)
+            .min_by_key(|id| *id != preferred)
+            .unwrap_or(preferred)
     }
 
     /// A node's first registered listener, or else its address in `controller.quorum.voters`.

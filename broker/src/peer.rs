@@ -61,12 +61,12 @@ pub(crate) struct PeerConnector {
     world: World,
     node: BrokerId,
     security: Arc<Security>,
-    warned_in: Arc<AtomicU64>,
+    last_warning_period: Arc<AtomicU64>,
 }
 
 impl PeerConnector {
     pub(crate) fn new(world: World, node: BrokerId, security: Arc<Security>) -> Self {
-        Self { world, node, security, warned_in: Arc::default() }
+        Self { world, node, security, last_warning_period: Arc::default() }
     }
 
     pub(crate) async fn connect(
@@ -83,7 +83,7 @@ impl PeerConnector {
         if let Err(error @ client::Error::Authentication { .. }) = &result {
             // Callers retry quietly, but this does not fix itself.
             let period = self.world.clock.tick().as_secs() / WARNING_INTERVAL_SECONDS + 1;
-            if self.warned_in.swap(period, Ordering::Relaxed) != period {
+            if self.last_warning_period.swap(period, Ordering::Relaxed) != period {
                 tracing::warn!(%error, "cannot connect to a node of this cluster");
             }
         }

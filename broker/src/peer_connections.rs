@@ -81,7 +81,7 @@ impl PeerConnections {
         let connection = self.get(key).await?;
         // Some APIs between brokers are not advertised.
         let version = connection.version::<R>(i16::MAX).unwrap_or(*R::VERSIONS.start());
-        let response = connection.ask_at(request, version, timeout).await;
+        let response = connection.send_with_version(request, version, timeout).await;
         if response.is_err() {
             self.retain(|other| ConnectionKey { index: key.index, ..*other } != key);
         }

@@ -24,53 +24,63 @@ const FILE: &str = "broker.epoch";
 
 /// What the last process left.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Proof {
+pub(crate) struct PreviousBrokerEpoch {
     /// The epoch under which the logs are whole; -1 if they may have lost something.
     pub(crate) epoch: i64,
     /// As whom it registered, if it did not live to keep the answer.
     pub(crate) incarnation: Option<Uuid>,
 }
 
-impl Proof {
+impl PreviousBrokerEpoch {
     const NONE: Self = Self { epoch: -1, incarnation: None };
 }
 
 /// What the logs in `dir` can prove.
-pub(crate) fn read(disk: &dyn Disk, dir: &Path, was_clean: bool) -> Proof {
-    let Ok(bytes) = disk.read(&dir.join(FILE)) else { return Proof::NONE };
+pub(crate) fn read(disk: &dyn Disk, dir: &Path, was_clean: bool) -> PreviousBrokerEpoch {
+    let Ok(bytes) = disk.read(&dir.join(FILE)) else { return PreviousBrokerEpoch::NONE };
     let text = String::from_utf8_lossy(&bytes);
     let mut lines = text.lines();
-    let Some(epoch) = lines.next().and_then(|line| line.parse().ok()) else { return Proof::NONE };
-    let boot = lines.next().filter(|boot| !boot.is_empty());
-    let is_same_boot = boot.is_some() && boot == disk.boot_id(dir).as_deref();
+    let Some(epoch) = lines.next().and_then(|line| line.parse().ok()) else {
+        return PreviousBrokerEpoch::NONE;
+    };
+    let boot_id = lines.next().filter(|boot_id| !boot_id.is_empty());
+    let is_same_boot = boot_id.is_some() && boot_id == disk.boot_id(dir).as_deref();
     if was_clean || is_same_boot {
-        return Proof { epoch, incarnation: lines.next().and_then(|line| line.parse().ok()) };
+        return PreviousBrokerEpoch {
+            epoch,
+            incarnation: lines.next().and_then(|line| line.parse().ok()),
+        };
     }
     tracing::warn!(
         "unclean shutdown: the host crashed, so the latest writes may be missing from this disk. \
          They will be fetched from other replicas, but may be lost if all replicas crashed"
     );
-    Proof::NONE
+    PreviousBrokerEpoch::NONE
 }
 
 /// The disk has failed: nothing is proved any more, if it can still be told so.
-pub(crate) fn forget(disk: &dyn Disk, dir: &Path) {
+pub(crate) fn remove(disk: &dyn Disk, dir: &Path) {
     if let Err(error) = disk.remove_file(&dir.join(FILE)).and_then(|()| disk.sync_dir(dir)) {
         tracing::warn!(%error, "cannot remove the broker epoch file after a disk failure");
     }
 }
 
 /// The broker is about to register as `incarnation`, with logs that are whole under `epoch`.
-pub(crate) fn begin(disk: &dyn Disk, dir: &Path, epoch: i64, incarnation: Uuid) -> io::Result<()> {
+pub(crate) fn write_pending(
+    disk: &dyn Disk,
+    dir: &Path,
+    epoch: i64,
+    incarnation: Uuid,
+) -> io::Result<()> {
     write(disk, dir, epoch, &format!("{incarnation}\n"))
 }
 
 /// Keeps the epoch of a new registration.
-pub(crate) fn keep(disk: &dyn Disk, dir: &Path, epoch: i64) -> io::Result<()> {
+pub(crate) fn write_registered(disk: &dyn Disk, dir: &Path, epoch: i64) -> io::Result<()> {
     write(disk, dir, epoch, "")
 }
 
-fn write(disk: &dyn Disk, dir: &Path, epoch: i64, more: &str) -> io::Result<()> {
-    let boot = disk.boot_id(dir).unwrap_or_default();
-    disk.replace(&dir.join(FILE), format!("{epoch}\n{boot}\n{more}").as_bytes())
+fn write(disk: &dyn Disk, dir: &Path, epoch: i64, suffix: &str) -> io::Result<()> {
+    let boot_id = disk.boot_id(dir).unwrap_or_default();
+    disk.replace(&dir.join(FILE), format!("{epoch}\n{boot_id}\n{suffix}").as_bytes())
 }

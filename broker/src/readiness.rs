@@ -7,104 +7,106 @@
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use crate::controller_client::{BrokerLifecycle, behind};
+use crate::controller_client::{BrokerLifecycle, lagging_partitions};
 use crate::lifecycle::Phase;
 use crate::log_manager::DiskFailure;
 use crate::node::Node;
-use crate::tier::Tiers;
+use crate::tier::TieredStorage;
 
 /// So long ago may a broker that is ready have been whole.
-const GAP_MAX: Duration = Duration::from_secs(10);
+const GRACE_PERIOD: Duration = Duration::from_secs(10);
 
 /// What was seen of the broker so far.
 pub(crate) struct Readiness {
     pub(crate) node: Arc<Node>,
     membership: Arc<BrokerLifecycle>,
     disk_failure: DiskFailure,
-    tiers: Arc<Tiers>,
-    seen: Mutex<Seen>,
+    tiers: Arc<TieredStorage>,
+    state: Mutex<ReadinessState>,
 }
 
 #[derive(Clone, Debug, Default)]
-struct Seen {
-    whole_at: Option<Duration>,
+struct ReadinessState {
+    last_healthy_at: Option<Duration>,
     /// What was told last; before that, nothing is known.
-    told: Option<Result<(), String>>,
+    last_result: Option<Result<(), String>>,
 }
 
 impl Readiness {
     pub(crate) fn new(
         membership: Arc<BrokerLifecycle>,
         disk_failure: DiskFailure,
-        tiers: Arc<Tiers>,
+        tiers: Arc<TieredStorage>,
     ) -> Self {
         Self {
             node: Arc::clone(&membership.node),
             membership,
             disk_failure,
             tiers,
-            seen: Mutex::default(),
+            state: Mutex::default(),
         }
     }
 
     /// Whether clients are to come here; if not, why.
     pub(crate) fn is_ready(&self) -> Result<(), String> {
-        if let Some(why) = self.disk_failure.why() {
-            return Err(format!("the log dir has failed: {why}"));
+        if let Some(reason) = self.disk_failure.reason() {
+            return Err(format!("the log dir has failed: {reason}"));
         }
-        if let Some(why) = self.node.lifecycle.not_ready.why() {
-            return Err(why);
+        if let Some(reason) = self.node.lifecycle.not_ready.get() {
+            return Err(reason);
         }
         match self.node.lifecycle.phase() {
-            Phase::Ready => self.look(),
+            Phase::Ready => self.evaluate(),
             phase @ (Phase::Starting | Phase::Stopping) => Err(phase.to_string()),
         }
     }
 
     /// What the quorum says of this broker.
-    fn whole(&self) -> Result<(), String> {
-        if !self.membership.standing().borrow().is_unfenced {
+    fn check_health(&self) -> Result<(), String> {
+        if !self.membership.status().borrow().is_unfenced {
             return Err("fenced: waiting for the controller to unfence this broker".to_owned());
         }
         let state = self.node.state();
         let controller = state.controller();
         if controller.awaits_restore()
-            && let Some(why) = self.tiers.trouble()
+            && let Some(reason) = self.tiers.last_error()
         {
-            return Err(why);
+            return Err(reason);
         }
-        match behind(&state.image, self.node.id) {
+        match lagging_partitions(&state.image, self.node.id) {
             (0, _) => Ok(()),
             (count, first) => Err(format!("not in sync: {count} partition(s), including {first}")),
         }
     }
 
     /// Looks, and says what is missing if the broker is not ready.
-    fn look(&self) -> Result<(), String> {
+    fn evaluate(&self) -> Result<(), String> {
         let now = self.node.now().tick;
-        let found = self.membership.is_heard(now).then(|| self.whole());
+        let health = self.membership.has_controller_contact(now).then(|| self.check_health());
         // Whoever panicked in between left times that are whole.
-        self.seen.lock().unwrap_or_else(PoisonError::into_inner).step(now, found)
+        self.state.lock().unwrap_or_else(PoisonError::into_inner).update(now, health)
     }
 }
 
-impl Seen {
+impl ReadinessState {
     /// `found` is what the quorum says now, if it can be asked.
-    fn step(&mut self, now: Duration, found: Option<Result<(), String>>) -> Result<(), String> {
-        let told = match found {
+    fn update(&mut self, now: Duration, health: Option<Result<(), String>>) -> Result<(), String> {
+        let result = match health {
             None => {
                 let unknown = || Err("no response from a controller yet".to_owned());
-                return self.told.clone().unwrap_or_else(unknown);
+                return self.last_result.clone().unwrap_or_else(unknown);
             }
             Some(Ok(())) => {
-                self.whole_at = Some(now);
+                self.last_healthy_at = Some(now);
                 Ok(())
             }
-            Some(Err(_)) if self.whole_at.is_some_and(|at| now < at + GAP_MAX) => Ok(()),
-            Some(missing) => missing,
+            Some(Err(_)) if self.last_healthy_at.is_some_and(|at| now < at + GRACE_PERIOD) => {
+                Ok(())
+            }
+            Some(error) => error,
         };
-        self.told = Some(told.clone());
-        told
+        self.last_result = Some(result.clone());
+        result
     }
 }
 
@@ -113,35 +115,35 @@ mod tests {
     use super::*;
 
     /// `+` whole, `-` not, `?` nobody can be asked: a character for each second, answered by `y` or `n`.
-    fn told(found: &str) -> String {
-        let mut seen = Seen::default();
-        let answers = found.chars().enumerate().map(|(second, found)| {
+    fn run_checks(health: &str) -> String {
+        let mut state = ReadinessState::default();
+        let results = health.chars().enumerate().map(|(second, health)| {
             let now = Duration::from_secs(second as u64);
-            let found = match found {
+            let health = match health {
                 '+' => Some(Ok(())),
                 '-' => Some(Err("behind".to_owned())),
                 _ => None,
             };
-            if seen.step(now, found).is_ok() { 'y' } else { 'n' }
+            if state.update(now, health).is_ok() { 'y' } else { 'n' }
         });
-        answers.collect()
+        results.collect()
     }
 
     #[test]
-    fn a_young_broker_is_ready_when_it_is_whole() {
-        assert_eq!(told("??--+"), "nnnny");
+    fn new_broker_is_ready_once_it_is_healthy() {
+        assert_eq!(run_checks("??--+"), "nnnny");
     }
 
     #[test]
-    fn a_gap_of_less_than_ten_seconds_does_not_show() {
-        assert_eq!(told("+---------+---"), "yyyyyyyyyyyyyy");
-        assert_eq!(told("+-----------+"), "yyyyyyyyyynny");
+    fn lapse_shorter_than_ten_seconds_is_ignored() {
+        assert_eq!(run_checks("+---------+---"), "yyyyyyyyyyyyyy");
+        assert_eq!(run_checks("+-----------+"), "yyyyyyyyyynny");
     }
 
     #[test]
-    fn nothing_changes_while_nobody_can_be_asked() {
-        assert_eq!(told("+????????????????"), "yyyyyyyyyyyyyyyyy");
-        assert_eq!(told("--????????????+"), "nnnnnnnnnnnnnny");
-        assert_eq!(told("+??????????????-"), "yyyyyyyyyyyyyyyn");
+    fn readiness_is_unchanged_without_a_controller() {
+        assert_eq!(run_checks("+????????????????"), "yyyyyyyyyyyyyyyyy");
+        assert_eq!(run_checks("--????????????+"), "nnnnnnnnnnnnnny");
+        assert_eq!(run_checks("+??????????????-"), "yyyyyyyyyyyyyyyn");
     }
 }

@@ -28,11 +28,11 @@ impl<T> Mailbox<T> {
         &self,
         work: impl FnOnce(&Rc<T>) -> R + Send + 'static,
     ) -> Option<R> {
-        let (tell, told) = oneshot::channel();
+        let (reply_tx, reply_rx) = oneshot::channel();
         self.send(Box::new(move |shard| {
-            let _ = tell.send(work(shard));
+            let _ = reply_tx.send(work(shard));
         }));
-        told.await.ok()
+        reply_rx.await.ok()
     }
 }
 

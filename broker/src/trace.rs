@@ -15,12 +15,12 @@ use config::BrokerConfig;
 use tokio::sync::mpsc;
 use tracing::Level;
 use wire::{ApiKey, ErrorCode, Str, TraceContext};
-use world::Dice;
+use world::Rng;
 
 /// So many spans wait for a collector; more are dropped.
 pub(crate) const SPANS_MAX: usize = 2048;
 /// A shard writes so many lines about slow requests in so long: when a disk hangs, all are slow.
-const LINES_MAX: (u32, Duration) = (10, Duration::from_secs(10));
+const SLOW_LOG_LIMIT: (u32, Duration) = (10, Duration::from_secs(10));
 /// A client's id may have 32 KiB.
 const CLIENT_ID_MAX: usize = 255;
 
@@ -42,7 +42,7 @@ pub struct Span {
     /// Where the client is.
     pub peer: SocketAddr,
     /// When it was there as a whole, by [`world::Clock::tick`].
-    pub began: Duration,
+    pub started_at: Duration,
     /// How it ended.
     pub outcome: Outcome,
 }
@@ -53,7 +53,7 @@ pub struct Outcome {
     /// How long it took, without `waited`.
     pub took: Duration,
     /// How long it waited as it is meant to: for records, or for others to join a group.
-    pub waited: Duration,
+    pub wait_time: Duration,
     /// The worst code in its answer.
     pub error: Option<ErrorCode>,
     /// Whether that is the broker's fault.
@@ -61,38 +61,39 @@ pub struct Outcome {
 }
 
 /// As much of a client's id as is told.
-pub(crate) fn client_id(whole: Option<&Str>) -> String {
-    let whole: &str = whole.map_or("", |id| id);
-    whole[..whole.floor_char_boundary(CLIENT_ID_MAX)].to_owned()
+pub(crate) fn client_id(full_id: Option<&Str>) -> String {
+    let full_id: &str = full_id.map_or("", |id| id);
+    full_id[..full_id.floor_char_boundary(CLIENT_ID_MAX)].to_owned()
 }
 
 /// Of one shard.
 pub(crate) struct Tracer {
     /// Whence ids come. Dice are thrown once: on a machine that is a system call.
-    state: Cell<u64>,
+    id_state: Cell<u64>,
     /// The first half of all trace ids that begin here.
-    origin: u64,
-    slow: Cell<Option<Duration>>,
+    trace_id_prefix: u64,
+    slow_threshold: Cell<Option<Duration>>,
     sample_every: Cell<u64>,
-    lines: Lines,
+    log_limiter: LogLimiter,
 }
 
 impl Tracer {
-    pub(crate) fn new(dice: &dyn Dice, broker: &BrokerConfig) -> Self {
+    pub(crate) fn new(rng: &dyn Rng, broker: &BrokerConfig) -> Self {
         let tracer = Self {
-            state: Cell::new(dice.next_u64("trace")),
-            origin: dice.next_u64("trace"),
-            slow: Cell::default(),
+            id_state: Cell::new(rng.next_u64("trace")),
+            trace_id_prefix: rng.next_u64("trace"),
+            slow_threshold: Cell::default(),
             sample_every: Cell::default(),
-            lines: Lines::default(),
+            log_limiter: LogLimiter::default(),
         };
-        tracer.obey(broker);
+        tracer.configure(broker);
         tracer
     }
 
     /// Settings may change while it runs.
-    pub(crate) fn obey(&self, broker: &BrokerConfig) {
-        self.slow.set(u64::try_from(broker.slow_request_ms).ok().map(Duration::from_millis));
+    pub(crate) fn configure(&self, broker: &BrokerConfig) {
+        self.slow_threshold
+            .set(u64::try_from(broker.slow_request_ms).ok().map(Duration::from_millis));
         self.sample_every.set(broker.trace_sample_every.unsigned_abs());
     }
 
@@ -102,7 +103,7 @@ impl Tracer {
         match parent {
             Some(parent) => TraceContext { span_id, ..parent },
             None => TraceContext {
-                trace_id: u128::from(self.origin) << 64 | u128::from(span_id),
+                trace_id: u128::from(self.trace_id_prefix) << 64 | u128::from(span_id),
                 span_id,
                 is_sampled: span_id.checked_rem(self.sample_every.get()) == Some(0),
             },
@@ -111,10 +112,10 @@ impl Tracer {
 
     /// SplitMix64: none comes twice, and collectors that sample by an id's last bytes find them evenly spread.
     fn next_id(&self) -> u64 {
-        self.state.set(self.state.get().wrapping_add(0x9e37_79b9_7f4a_7c15));
-        let stir = |id: u64, shift: u32, by: u64| (id ^ id >> shift).wrapping_mul(by);
-        let id = stir(self.state.get(), 30, 0xbf58_476d_1ce4_e5b9);
-        stir(stir(id, 27, 0x94d0_49bb_1331_11eb), 31, 1)
+        self.id_state.set(self.id_state.get().wrapping_add(0x9e37_79b9_7f4a_7c15));
+        let mix = |id: u64, shift: u32, factor: u64| (id ^ id >> shift).wrapping_mul(factor);
+        let id = mix(self.id_state.get(), 30, 0xbf58_476d_1ce4_e5b9);
+        mix(mix(id, 27, 0x94d0_49bb_1331_11eb), 31, 1)
     }
 
     /// A request is done. Its `span` is made only if somebody is told of it.
@@ -125,14 +126,14 @@ impl Tracer {
         collector: Option<&mpsc::Sender<Span>>,
         span: impl FnOnce() -> Span,
     ) {
-        let is_slow = self.slow.get().is_some_and(|slow| outcome.took >= slow);
+        let is_slow = self.slow_threshold.get().is_some_and(|threshold| outcome.took >= threshold);
         let collector = collector.filter(|_| is_slow || outcome.is_failed || trace.is_sampled);
         if !is_slow && collector.is_none() && !tracing::enabled!(Level::TRACE) {
             return;
         }
         let span = span();
-        let now = span.began + outcome.took + outcome.waited;
-        log(&span, is_slow.then(|| self.lines.take(now)).flatten());
+        let now = span.started_at + outcome.took + outcome.wait_time;
+        log(&span, is_slow.then(|| self.log_limiter.try_acquire(now)).flatten());
         if let Some(collector) = collector {
             // No request waits for a collector.
             let _ = collector.try_send(span);
@@ -167,25 +168,25 @@ fn log(span: &Span, left_out: Option<u64>) {
 
 /// Keeps to [`LINES_MAX`].
 #[derive(Default)]
-struct Lines {
-    until: Cell<Duration>,
-    left: Cell<u32>,
-    left_out: Cell<u64>,
+struct LogLimiter {
+    window_end: Cell<Duration>,
+    remaining: Cell<u32>,
+    suppressed: Cell<u64>,
 }
 
-impl Lines {
+impl LogLimiter {
     /// If a line may be written now: how many could not since the last one.
-    fn take(&self, now: Duration) -> Option<u64> {
-        if now >= self.until.get() {
-            self.left.set(LINES_MAX.0);
-            self.until.set(now + LINES_MAX.1);
+    fn try_acquire(&self, now: Duration) -> Option<u64> {
+        if now >= self.window_end.get() {
+            self.remaining.set(SLOW_LOG_LIMIT.0);
+            self.window_end.set(now + SLOW_LOG_LIMIT.1);
         }
-        let Some(left) = self.left.get().checked_sub(1) else {
-            self.left_out.set(self.left_out.get() + 1);
+        let Some(remaining) = self.remaining.get().checked_sub(1) else {
+            self.suppressed.set(self.suppressed.get() + 1);
             return None;
         };
-        self.left.set(left);
-        Some(self.left_out.take())
+        self.remaining.set(remaining);
+        Some(self.suppressed.take())
     }
 }
 
@@ -197,16 +198,16 @@ mod tests {
 
     fn tracer(sample_every: u64) -> Tracer {
         Tracer {
-            state: Cell::new(1),
-            origin: 2,
-            slow: Cell::new(Some(Duration::from_secs(1))),
+            id_state: Cell::new(1),
+            trace_id_prefix: 2,
+            slow_threshold: Cell::new(Some(Duration::from_secs(1))),
             sample_every: Cell::new(sample_every),
-            lines: Lines::default(),
+            log_limiter: LogLimiter::default(),
         }
     }
 
     #[test]
-    fn each_request_has_an_id_of_its_own_and_one_in_so_many_is_sampled() {
+    fn requests_get_unique_ids_and_are_sampled_at_the_configured_rate() {
         for (every, expected) in [(0, 0..=0), (1, 10_000..=10_000), (100, 70..=130)] {
             let tracer = tracer(every);
             let all: Vec<_> = (0..10_000).map(|_| tracer.begin(None)).collect();
@@ -216,21 +217,21 @@ mod tests {
     }
 
     #[test]
-    fn the_first_broker_says_what_is_sampled() {
+    fn sampling_decision_is_inherited_from_the_parent() {
         let parent = TraceContext { trace_id: 7, span_id: 8, is_sampled: true };
         let child = tracer(0).begin(Some(parent));
         assert!(child.trace_id == 7 && child.span_id != 8 && child.is_sampled, "{child:?}");
     }
 
     #[test]
-    fn a_collector_gets_what_is_slow_failed_or_sampled_and_nobody_waits_for_it() {
-        let (usual, long) = (Outcome::default(), Duration::from_secs(1));
+    fn slow_failed_or_sampled_spans_are_collected_without_blocking() {
+        let (normal, long) = (Outcome::default(), Duration::from_secs(1));
         for (every, outcome, expected) in [
-            (0, usual, 0),
-            (0, Outcome { waited: long, error: Some(ErrorCode::InvalidTopic), ..usual }, 0),
-            (0, Outcome { took: long, ..usual }, 2),
-            (0, Outcome { is_failed: true, ..usual }, 2),
-            (1, usual, 2),
+            (0, normal, 0),
+            (0, Outcome { wait_time: long, error: Some(ErrorCode::InvalidTopic), ..normal }, 0),
+            (0, Outcome { took: long, ..normal }, 2),
+            (0, Outcome { is_failed: true, ..normal }, 2),
+            (1, normal, 2),
         ] {
             let (tracer, (collector, spans)) = (tracer(every), mpsc::channel(2));
             let trace = tracer.begin(None);
@@ -242,7 +243,7 @@ mod tests {
                 correlation_id: 1,
                 client_id: String::new(),
                 peer: ([127, 0, 0, 1], 1).into(),
-                began: Duration::ZERO,
+                started_at: Duration::ZERO,
                 outcome,
             };
             (0..3).for_each(|_| tracer.end(trace, outcome, Some(&collector), span));
@@ -251,14 +252,20 @@ mod tests {
     }
 
     #[test]
-    fn of_a_flood_of_slow_requests_some_are_written_and_the_rest_is_counted() {
-        let lines = Lines::default();
-        assert_eq!((0..1000).filter_map(|ms| lines.take(Duration::from_millis(ms))).count(), 10);
-        assert_eq!([lines.take(LINES_MAX.1), lines.take(LINES_MAX.1)], [Some(990), Some(0)]);
+    fn slow_request_logs_are_rate_limited_and_suppressed_ones_counted() {
+        let log_limiter = LogLimiter::default();
+        assert_eq!(
+            (0..1000).filter_map(|ms| log_limiter.try_acquire(Duration::from_millis(ms))).count(),
+            10
+        );
+        assert_eq!(
+            [log_limiter.try_acquire(SLOW_LOG_LIMIT.1), log_limiter.try_acquire(SLOW_LOG_LIMIT.1)],
+            [Some(990), Some(0)]
+        );
     }
 
     #[test]
-    fn a_long_client_id_is_cut_between_two_letters() {
+    fn long_client_id_is_truncated_at_a_char_boundary() {
         assert_eq!(client_id(Some(&"ü".repeat(200).into())), "ü".repeat(127));
     }
 }

@@ -128,7 +128,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_the_build_knows_is_no_setting() {
+    fn build_variables_do_not_use_the_settings_prefix() {
         // `cargo run` hands a build script's variables on to the program.
         let build = include_str!("../build.rs");
         assert!(build.contains("rustc-env=") && !build.contains("rustc-env=KLAMM_"));
@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn help_is_as_in_the_reference() {
+    fn help_matches_the_reference_page() {
         let mut command = Args::command().term_width(100);
         command.build();
         let mut text = String::from(
@@ -159,8 +159,8 @@ mod tests {
             )]
             std::fs::write(path, &text).expect("the repository is writable");
         }
-        let found = std::fs::read_to_string(path).unwrap_or_default();
-        assert!(found == text, "stale; hint: KLAMM_UPDATE=1 cargo test -p klamm");
+        let actual = std::fs::read_to_string(path).unwrap_or_default();
+        assert!(actual == text, "stale; hint: KLAMM_UPDATE=1 cargo test -p klamm");
     }
 
     fn document(command: &mut clap::Command, text: &mut String) {
@@ -168,10 +168,10 @@ mod tests {
         let help = command.clone().term_width(100).render_help().to_string();
         // The security flags are the same everywhere, so they are listed once.
         let heading = format!("{}:", crate::security::HEADING);
-        let see = format!("{heading} as for `klamm profile save`");
+        let reference = format!("{heading} as for `klamm profile save`");
         let is_repeated =
             |section: &str| section.starts_with(&heading) && name != "klamm profile save";
-        let sections = help.split("\n\n").map(|it| if is_repeated(it) { &see } else { it });
+        let sections = help.split("\n\n").map(|it| if is_repeated(it) { &reference } else { it });
         let help = sections.collect::<Vec<_>>().join("\n\n");
         let lines: Vec<&str> = help.lines().map(str::trim_end).collect();
         text.push_str(&format!("\n## {name}\n\n```text\n{}\n```\n", lines.join("\n").trim_end()));
@@ -183,17 +183,17 @@ mod tests {
         }
     }
 
-    fn refused(line: &str) -> String {
+    fn usage_error(line: &str) -> String {
         let error = Args::try_parse_from(line.split(' ')).unwrap_err();
         assert_eq!(error.exit_code(), 2);
         error.to_string()
     }
 
     #[test]
-    fn an_offset_where_kcat_has_it_leads_to_the_right_flag() {
-        let said = refused("klamm consume orders -o beginning");
-        assert!(said.contains("--from beginning"), "{said}");
-        assert!(!refused("klamm get -o yaml").contains("--from"));
+    fn kcat_style_offset_flag_suggests_from() {
+        let message = usage_error("klamm consume orders -o beginning");
+        assert!(message.contains("--from beginning"), "{message}");
+        assert!(!usage_error("klamm get -o yaml").contains("--from"));
     }
 
     #[test]
@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn a_doctor_looks_at_a_cluster_a_report_or_a_folder() {
+    fn doctor_top_and_report_arguments_parse() {
         for line in [
             "doctor",
             "doctor -b a:1 --watch 0s -o json",
@@ -215,17 +215,17 @@ mod tests {
             "top groups --once --every 500ms",
             "report --to r.tar.gz --redact-names --watch 1m",
         ] {
-            let words = std::iter::once("klamm").chain(line.split(' '));
-            assert!(Args::try_parse_from(words).is_ok(), "{line}");
+            let args = std::iter::once("klamm").chain(line.split(' '));
+            assert!(Args::try_parse_from(args).is_ok(), "{line}");
         }
-        assert!(refused("klamm top partitions").contains("brokers, topics, groups"));
+        assert!(usage_error("klamm top partitions").contains("brokers, topics, groups"));
     }
 
     #[test]
-    fn brokers_are_named_before_or_behind_a_subcommand() {
+    fn connection_flags_work_before_or_after_a_subcommand() {
         for line in ["-b a:1 acquire 2", "acquire 2 -b a:1", "acquire 2 --timeout 3s"] {
-            let words = ["klamm", "cluster", "lease"].into_iter().chain(line.split(' '));
-            assert!(Args::try_parse_from(words).is_ok(), "{line}");
+            let args = ["klamm", "cluster", "lease"].into_iter().chain(line.split(' '));
+            assert!(Args::try_parse_from(args).is_ok(), "{line}");
         }
     }
 }

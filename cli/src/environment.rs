@@ -9,11 +9,13 @@ pub(crate) fn variables() -> impl Iterator<Item = (String, String)> {
 }
 
 /// Logs the names of `KAFKA_*` variables that have no effect. `are_read` is `--kafka-env`.
-pub(crate) fn warn_of_kafka_variables(are_read: bool) {
-    let found = KafkaEnvironment::read(variables());
-    let (names, reason) = match are_read {
-        true => (found.unrecognized, "no such broker setting"),
-        false => (found.recognized, "only `klamm broker --kafka-env` reads KAFKA_* variables"),
+pub(crate) fn warn_about_kafka_variables(kafka_env_enabled: bool) {
+    let environment = KafkaEnvironment::read(variables());
+    let (names, reason) = match kafka_env_enabled {
+        true => (environment.unrecognized, "no such broker setting"),
+        false => {
+            (environment.recognized, "only `klamm broker --kafka-env` reads KAFKA_* variables")
+        }
     };
     if !names.is_empty() {
         tracing::warn!("ignoring {}: {reason}", names.join(", "));

@@ -124,13 +124,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_hint_within_a_message_gets_a_line_of_its_own() {
+    fn embedded_hint_is_printed_on_its_own_line() {
         let failure = Failure::new("the port is taken; hint: choose another");
         assert_eq!(failure.to_string(), "error: the port is taken\nhint: choose another");
     }
 
     #[test]
-    fn a_reader_that_went_away_is_no_failure() {
+    fn broken_pipe_is_not_a_failure() {
         let failure = Failure::from(io::Error::from(io::ErrorKind::BrokenPipe));
         assert_eq!(failure.kind, Kind::OutputClosed);
     }

@@ -41,14 +41,14 @@ pub(crate) fn announce(text: impl std::fmt::Display) {
 pub(crate) fn start(format: LogFormat, default: &str) -> Result<(), Failure> {
     let configured = std::env::var("KLAMM_LOG").ok().filter(|it| !it.is_empty());
     let text = configured.as_deref().unwrap_or(default);
-    let filter = EnvFilter::try_new(quietly(text)).map_err(|error| {
+    let filter = EnvFilter::try_new(with_quiet_dependencies(text)).map_err(|error| {
         Failure::usage(format!("invalid filter KLAMM_LOG={text:?}: {error}")).hint(
             "use a level such as info or debug, or levels per module such as broker=debug,info",
         )
     })?;
     let (filter, handle) = reload::Layer::new(filter);
     LEVELS.get_or_init(|| {
-        Arc::new(LogLevels::new(quietly(text), move |text| {
+        Arc::new(LogLevels::new(with_quiet_dependencies(text), move |text| {
             if let Err(error) = handle.reload(EnvFilter::new(text)) {
                 tracing::error!(%error, "cannot change the log levels");
             }
@@ -65,6 +65,6 @@ pub(crate) fn start(format: LogFormat, default: &str) -> Result<(), Failure> {
 }
 
 /// What the quorum's library tells of itself is for its authors, unless somebody asks for it by name.
-fn quietly(filter: &str) -> String {
+fn with_quiet_dependencies(filter: &str) -> String {
     format!("apache_avro=off,openraft=error,{filter}")
 }

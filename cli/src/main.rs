@@ -16,12 +16,12 @@ use std::process::ExitCode;
 use clap::Parser;
 
 mod args;
+mod collect;
 mod commands;
 mod environment;
 mod failure;
 mod kubectl;
 mod logging;
-mod look;
 mod options;
 #[cfg(feature = "otlp")]
 mod otlp;
@@ -39,8 +39,8 @@ mod user_file;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
-    use_small_pages();
-    give_memory_back_soon();
+    disable_huge_pages();
+    shorten_purge_delay();
     let result = if is_plugin() { kubectl::run() } else { args::run(args::Args::parse()) };
     match result {
         Ok(()) => ExitCode::SUCCESS,
@@ -56,12 +56,12 @@ fn main() -> ExitCode {
 /// Whether kubectl has started us, or somebody in its way.
 fn is_plugin() -> bool {
     let path = std::env::args_os().next().map(std::path::PathBuf::from).unwrap_or_default();
-    path.file_stem().is_some_and(|name| name == kubectl::NAME)
+    path.file_stem().is_some_and(|name| name == kubectl::PLUGIN_NAME)
 }
 
 /// A huge page counts whole for the one byte of it that was touched: an idle broker would take twice
 /// the memory, and one under hostile frames half as much again. Throughput is the same without.
-fn use_small_pages() {
+fn disable_huge_pages() {
     // Where it cannot be had, the process takes more memory and works as well.
     #[cfg(target_os = "linux")]
     let _ = rustix::thread::disable_transparent_huge_pages(true);
@@ -72,7 +72,7 @@ const PURGE_DELAY: libmimalloc_sys::mi_option_t = 15;
 
 /// Freed memory would be kept for a second: of a broker that reads hundreds of megabytes in one, a third of its
 /// size. Throughput is the same with ten milliseconds.
-fn give_memory_back_soon() {
+fn shorten_purge_delay() {
     // Whoever sets it by mimalloc's own variable knows why.
     if std::env::var_os("MIMALLOC_PURGE_DELAY").is_none() {
         #[expect(
@@ -90,7 +90,7 @@ fn give_memory_back_soon() {
 mod tests {
     /// It has another number if this changes with mimalloc.
     #[test]
-    fn the_option_is_the_one_that_is_meant() {
+    fn purge_delay_index_matches_mimalloc() {
         #[expect(unsafe_code, reason = "it is not to be had otherwise")]
         // SAFETY: it reads a number.
         let milliseconds = unsafe { libmimalloc_sys::mi_option_get(super::PURGE_DELAY) };

@@ -41,7 +41,7 @@ pub(crate) struct Connect {
 
 impl Connect {
     /// Connects to `bootstrap` in plaintext.
-    pub(crate) fn to(bootstrap: Vec<String>) -> Self {
+    pub(crate) fn plaintext(bootstrap: Vec<String>) -> Self {
         Self {
             bootstrap,
             timeout: None,
@@ -54,7 +54,7 @@ impl Connect {
     /// only ever go to its own servers.
     pub(crate) fn or_default_profile(&self) -> Result<Self, Failure> {
         let mut connect = self.clone();
-        if self.bootstrap_source.is_default && !self.security.names_settings() {
+        if self.bootstrap_source.is_default && !self.security.has_profile_or_file() {
             connect.security.profile = crate::security::files::default_profile()?;
         }
         Ok(connect)

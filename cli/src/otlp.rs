@@ -5,7 +5,7 @@ use std::error::Error;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use broker::{Running, Span};
+use broker::{RunningBroker, Span};
 use hyper_rustls::HttpsConnectorBuilder;
 use opentelemetry::trace::{SpanContext, SpanId, SpanKind, Status, TraceFlags, TraceState};
 use opentelemetry::{InstrumentationScope, KeyValue};
@@ -18,11 +18,11 @@ use world::tasks::spawn_local;
 use world::{Clock, World};
 
 /// Where a collector takes traces.
-const PATH: &str = "/v1/traces";
-const PATIENCE: Duration = Duration::from_secs(10);
+const TRACES_PATH: &str = "/v1/traces";
+const EXPORT_TIMEOUT: Duration = Duration::from_secs(10);
 /// So many spans are sent at once, with this pause in between: the quorum runs on the same thread.
-const BATCH_MAX: usize = 512;
-const PAUSE: Duration = Duration::from_millis(250);
+const MAX_BATCH_SIZE: usize = 512;
+const EXPORT_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Sends the spans of the broker with this node id to `endpoint`, until it has ended.
 ///
@@ -30,36 +30,42 @@ const PAUSE: Duration = Duration::from_millis(250);
 /// When that is no address, or this machine trusts no authority and it is one of HTTPS.
 pub(crate) fn export(
     world: &World,
-    running: &Running,
+    running: &RunningBroker,
     node: i32,
     endpoint: &str,
 ) -> Result<(), Box<dyn Error>> {
     let builder = SpanExporter::builder().with_http().with_protocol(Protocol::HttpBinary);
     let builder = if endpoint.starts_with("https://") {
         let tls = HttpsConnectorBuilder::new().with_native_roots()?.https_only();
-        builder.with_http_client(HyperClient::new(tls.enable_http1().build(), PATIENCE, None))
+        builder.with_http_client(HyperClient::new(tls.enable_http1().build(), EXPORT_TIMEOUT, None))
     } else {
-        builder.with_http_client(HyperClient::with_default_connector(PATIENCE, None))
+        builder.with_http_client(HyperClient::with_default_connector(EXPORT_TIMEOUT, None))
     };
-    let base = endpoint.trim_end_matches('/').trim_end_matches(PATH);
-    let mut exporter = builder.with_endpoint(format!("{base}{PATH}")).build()?;
+    let base = endpoint.trim_end_matches('/').trim_end_matches(TRACES_PATH);
+    let mut exporter = builder.with_endpoint(format!("{base}{TRACES_PATH}")).build()?;
     let resource = Resource::builder().with_service_name("klamm").with_attributes([
         KeyValue::new("service.version", env!("CARGO_PKG_VERSION")),
         KeyValue::new("service.namespace", running.cluster_id().to_owned()),
         KeyValue::new("service.instance.id", node.to_string()),
     ]);
     exporter.set_resource(&resource.build());
-    spawn_local(carry(running.spans(), exporter, Arc::clone(&world.clock)));
+    spawn_local(export_loop(running.spans(), exporter, Arc::clone(&world.clock)));
     Ok(())
 }
 
-async fn carry(mut spans: mpsc::Receiver<Span>, exporter: SpanExporter, clock: Arc<dyn Clock>) {
-    let (mut batch, mut did_fail) = (Vec::new(), false);
-    while spans.recv_many(&mut batch, BATCH_MAX).await > 0 {
+async fn export_loop(
+    mut spans: mpsc::Receiver<Span>,
+    exporter: SpanExporter,
+    clock: Arc<dyn Clock>,
+) {
+    let (mut batch, mut is_failing) = (Vec::new(), false);
+    while spans.recv_many(&mut batch, MAX_BATCH_SIZE).await > 0 {
         #[expect(clippy::disallowed_methods, reason = "most spans are shorter than a millisecond")]
-        let tick_zero = SystemTime::now() - clock.tick();
-        let sent = exporter.export(batch.drain(..).map(|it| data(it, tick_zero)).collect()).await;
-        match (&sent, did_fail) {
+        let clock_origin = SystemTime::now() - clock.tick();
+        let result = exporter
+            .export(batch.drain(..).map(|it| to_span_data(it, clock_origin)).collect())
+            .await;
+        match (&result, is_failing) {
             (Err(error), false) => tracing::warn!(
                 %error,
                 "trace export failed; dropping traces until it recovers; hint: \
@@ -68,13 +74,13 @@ async fn carry(mut spans: mpsc::Receiver<Span>, exporter: SpanExporter, clock: A
             (Ok(()), true) => tracing::info!("trace export recovered"),
             (Ok(()), false) | (Err(_), true) => {}
         }
-        did_fail = sent.is_err();
-        clock.sleep(PAUSE).await;
+        is_failing = result.is_err();
+        clock.sleep(EXPORT_INTERVAL).await;
     }
 }
 
 /// With the names of OpenTelemetry's semantic conventions, where they have one.
-fn data(span: Span, tick_zero: SystemTime) -> SpanData {
+fn to_span_data(span: Span, clock_origin: SystemTime) -> SpanData {
     let Span { trace, outcome, .. } = span;
     let mut attributes = vec![
         KeyValue::new("messaging.system", "kafka"),
@@ -83,12 +89,12 @@ fn data(span: Span, tick_zero: SystemTime) -> SpanData {
         KeyValue::new("network.peer.port", i64::from(span.peer.port())),
         KeyValue::new("klamm.api_version", i64::from(span.version)),
         KeyValue::new("klamm.correlation_id", i64::from(span.correlation_id)),
-        KeyValue::new("klamm.waited_ms", outcome.waited.as_secs_f64() * 1000.0),
+        KeyValue::new("klamm.waited_ms", outcome.wait_time.as_secs_f64() * 1000.0),
     ];
     attributes.extend(outcome.error.map(|code| KeyValue::new("error.type", code.name())));
     let failure = outcome.error.filter(|_| outcome.is_failed);
     let (trace_id, span_id) = (trace.trace_id.into(), trace.span_id.into());
-    let start_time = tick_zero + span.began;
+    let start_time = clock_origin + span.started_at;
     SpanData {
         span_context: SpanContext::new(
             trace_id,
@@ -102,7 +108,7 @@ fn data(span: Span, tick_zero: SystemTime) -> SpanData {
         span_kind: SpanKind::Server,
         name: span.api.name().into(),
         start_time,
-        end_time: start_time + outcome.took + outcome.waited,
+        end_time: start_time + outcome.took + outcome.wait_time,
         attributes,
         dropped_attributes_count: 0,
         events: SpanEvents::default(),

@@ -9,7 +9,7 @@ use serde::Serialize;
 
 use crate::failure::Failure;
 
-pub(crate) use diagnostics::text::{age, bytes, counted, printable};
+pub(crate) use diagnostics::text::{age, bytes, pluralize, printable};
 
 /// How results are written.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
@@ -86,12 +86,12 @@ pub(crate) fn printable_lines(text: impl std::fmt::Display) -> String {
 }
 
 /// A bar that shows how many of `count` are done, and a message; nobody sees it but a person.
-pub(crate) fn progress(count: u64, of_what: &str) -> ProgressBar {
+pub(crate) fn progress(count: u64, unit: &str) -> ProgressBar {
     if !io::stderr().is_terminal() {
         return ProgressBar::hidden();
     }
     let style =
-        ProgressStyle::with_template(&format!("{{wide_bar}} {{pos}}/{{len}} {of_what} {{msg}}"));
+        ProgressStyle::with_template(&format!("{{wide_bar}} {{pos}}/{{len}} {unit} {{msg}}"));
     ProgressBar::new(count).with_style(style.expect("the template is a constant"))
 }
 
@@ -107,7 +107,7 @@ pub(crate) fn prompt(question: impl std::fmt::Display) -> Result<Option<String>,
 }
 
 /// What is left of a long name at least.
-const NAME_MIN: usize = 12;
+const MIN_NAME_WIDTH: usize = 12;
 
 /// Rows under a heading, in aligned columns as `kubectl get` writes them.
 pub(crate) struct Table {
@@ -134,8 +134,8 @@ impl Table {
     pub(crate) fn lines(&self) -> Vec<String> {
         let columns = self.rows.iter().map(Vec::len).max().unwrap_or(0);
         let widths: Vec<usize> = (0..columns)
-            .map(|at| {
-                let cells = self.rows.iter().filter_map(|row| row.get(at));
+            .map(|column| {
+                let cells = self.rows.iter().filter_map(|row| row.get(column));
                 cells.map(|cell| cell.chars().count()).max().unwrap_or(0)
             })
             .collect();
@@ -149,18 +149,18 @@ impl Table {
     /// As [`Table::lines`]; where they would be longer than `columns`, names in the first column are shortened.
     pub(crate) fn lines_within(&self, columns: usize) -> Vec<String> {
         let lines = self.lines();
-        let too_long = lines.iter().map(|line| line.chars().count()).max().unwrap_or(0);
-        let too_long = too_long.saturating_sub(columns);
-        if too_long == 0 {
+        let excess = lines.iter().map(|line| line.chars().count()).max().unwrap_or(0);
+        let excess = excess.saturating_sub(columns);
+        if excess == 0 {
             return lines;
         }
         let names = self.rows.iter().filter_map(|row| row.first());
         let longest = names.map(|name| name.chars().count()).max().unwrap_or(0);
-        let room = longest.saturating_sub(too_long).max(NAME_MIN);
+        let name_width = longest.saturating_sub(excess).max(MIN_NAME_WIDTH);
         let mut rows = self.rows.clone();
         for name in rows.iter_mut().filter_map(|row| row.first_mut()) {
-            if name.chars().count() > room {
-                *name = name.chars().take(room - 1).chain(['…']).collect();
+            if name.chars().count() > name_width {
+                *name = name.chars().take(name_width - 1).chain(['…']).collect();
             }
         }
         Self { rows }.lines()
@@ -179,7 +179,7 @@ impl Table {
 /// Milliseconds since the Unix epoch as RFC 3339.
 pub(crate) fn time(ms: i64) -> String {
     match jiff::Timestamp::from_millisecond(ms) {
-        Ok(at) => at.to_string(),
+        Ok(timestamp) => timestamp.to_string(),
         Err(_) => ms.to_string(),
     }
 }
@@ -189,7 +189,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn columns_are_aligned_and_lines_end_with_their_text() {
+    fn columns_are_aligned_without_trailing_spaces() {
         let mut table = Table::new(&["NAME", "LAG"]);
         table.row(["a-long-name", "7"]);
         table.row(["b", ""]);
@@ -197,14 +197,14 @@ mod tests {
     }
 
     #[test]
-    fn a_name_gives_no_orders_to_a_terminal() {
+    fn terminal_escapes_in_cells_are_replaced() {
         let mut table = Table::new(&["NAME"]);
         table.row(["\x1b[2Jshop\n"]);
         assert_eq!(table.lines(), ["NAME", " [2Jshop"]);
     }
 
     #[test]
-    fn long_names_give_way_to_what_stands_behind_them() {
+    fn long_names_are_truncated_to_fit() {
         let mut table = Table::new(&["NAME", "LAG"]);
         table.row(["a-name-that-is-far-too-long", "7"]);
         assert_eq!(table.lines_within(20), ["NAME             LAG", "a-name-that-i…   7"]);
@@ -214,12 +214,12 @@ mod tests {
 
     #[test]
     fn bytes_are_readable() {
-        let shown: Vec<_> = [0, 1023, 1024, 1536, 10 << 30, i64::MAX].map(bytes).into();
-        assert_eq!(shown, ["0 B", "1023 B", "1.0 KiB", "1.5 KiB", "10.0 GiB", "8.0 EiB"]);
+        let formatted: Vec<_> = [0, 1023, 1024, 1536, 10 << 30, i64::MAX].map(bytes).into();
+        assert_eq!(formatted, ["0 B", "1023 B", "1.0 KiB", "1.5 KiB", "10.0 GiB", "8.0 EiB"]);
     }
 
     #[test]
-    fn ages_are_told_in_a_unit_of_which_there_are_several() {
+    fn age_uses_the_largest_unit_with_a_value_of_two_or_more() {
         let (minute, hour) = (60_000, 3_600_000);
         for (ms, expected) in [
             (-5, "0 seconds"),

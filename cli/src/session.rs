@@ -6,14 +6,14 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::{Broker, Running, StartError};
-use bucket::Abilities;
+use broker::{Broker, RunningBroker, StartError};
+use bucket::Capabilities;
 use client::{Admin, Cluster, ClusterOptions};
 use config::{Restore, Settings};
 use tokio::task::LocalSet;
 use world::real::{RealDisk, RealOptions};
 use world::tasks::spawn_local;
-use world::{Bucket, Dice, World};
+use world::{Bucket, Rng, World};
 
 use crate::failure::Failure;
 use crate::options::Connect;
@@ -24,7 +24,7 @@ use crate::{output, security};
 /// The default of `--timeout`.
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a question is put again by who only looks.
-const OBSERVE_FOR: Duration = Duration::from_secs(1);
+const OBSERVER_RETRY_TIME: Duration = Duration::from_secs(1);
 
 /// Runs `work` to its end on this thread, with everything that it starts.
 pub(crate) fn run<T>(work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
@@ -42,33 +42,33 @@ pub(crate) fn world() -> World {
 
 /// Starts a broker that serves, on this machine, with the bucket that its settings name.
 pub(crate) async fn start_broker(
-    machine: &World,
+    host: &World,
     settings: Settings,
-) -> Result<Running, StartError> {
-    begin(machine, settings, Broker::start).await
+) -> Result<RunningBroker, StartError> {
+    start_with(host, settings, Broker::start).await
 }
 
 /// As [`start_broker`], for who may want it to stop before it serves ([`Broker::enter`]).
-pub(crate) async fn enter_broker(
-    machine: &World,
+pub(crate) async fn launch_broker(
+    host: &World,
     settings: Settings,
-) -> Result<Running, StartError> {
-    begin(machine, settings, Broker::enter).await
+) -> Result<RunningBroker, StartError> {
+    start_with(host, settings, Broker::launch).await
 }
 
 /// Has a broker `start` with the disk, the bucket and the collector that its settings name.
-async fn begin<F: Future<Output = Result<Running, StartError>>>(
-    machine: &World,
+async fn start_with<F: Future<Output = Result<RunningBroker, StartError>>>(
+    host: &World,
     settings: Settings,
     start: impl FnOnce(World, Settings, Option<Arc<dyn Bucket>>) -> F,
-) -> Result<Running, StartError> {
+) -> Result<RunningBroker, StartError> {
     let disk = RealDisk::new((&settings.broker.boot_id_path).into());
-    let world = World { disk: Arc::new(disk), ..machine.clone() };
+    let world = World { disk: Arc::new(disk), ..host.clone() };
     let bucket = bucket::connect(&settings.broker, &world).await.map_err(StartError::Bucket)?;
     // A read-only copy writes nothing there, not even to try it.
     let may_write = settings.broker.tier_restore != Restore::ReadOnly;
     if let Some(bucket) = bucket.as_ref().filter(|_| may_write) {
-        spawn_local(try_bucket(Arc::clone(bucket), Arc::clone(&world.dice)));
+        spawn_local(probe_bucket(Arc::clone(bucket), Arc::clone(&world.rng)));
     }
     let (node, endpoint) = (settings.broker.node_id, settings.broker.trace_endpoint.clone());
     let running = start(world, settings, bucket).await?;
@@ -76,22 +76,24 @@ async fn begin<F: Future<Output = Result<Running, StartError>>>(
         running.serve_log_levels(levels);
     }
     // No broker is missed for the sake of its traces.
-    if let Some(Err(error)) = endpoint.map(|to| export(machine, &running, node, &to)) {
+    if let Some(Err(error)) = endpoint.map(|url| export(host, &running, node, &url)) {
         tracing::error!(%error, "klamm.trace.endpoint cannot be used");
     }
     Ok(running)
 }
 
 #[cfg(not(feature = "otlp"))]
-fn export(_: &World, _: &Running, _: i32, _: &str) -> Result<(), &'static str> {
+fn export(_: &World, _: &RunningBroker, _: i32, _: &str) -> Result<(), &'static str> {
     Err("this binary was built without the otlp feature")
 }
 
 /// Says early what is wrong with a bucket. The broker starts all the same: a person may put it right while it runs.
-async fn try_bucket(bucket: Arc<dyn Bucket>, dice: Arc<dyn Dice>) {
-    match bucket::probe(&*bucket, &*dice).await {
-        Ok(Abilities { conditions: true }) => tracing::info!("klamm.tier.bucket can be used"),
-        Ok(Abilities { conditions: false }) => tracing::warn!(
+async fn probe_bucket(bucket: Arc<dyn Bucket>, rng: Arc<dyn Rng>) {
+    match bucket::probe(&*bucket, &*rng).await {
+        Ok(Capabilities { conditional_writes: true }) => {
+            tracing::info!("klamm.tier.bucket can be used")
+        }
+        Ok(Capabilities { conditional_writes: false }) => tracing::warn!(
             "the object store ignores conditional writes, so two clusters that share \
              klamm.tier.bucket could delete each other's data unnoticed; hint: make sure that no \
              other cluster uses this bucket and prefix, or use a store that supports If-Match and \
@@ -119,7 +121,7 @@ pub(crate) fn admin(connect: &Connect) -> Result<Admin, Failure> {
 
 /// As [`admin`], to look at a cluster that may be unwell: what is not answered soon is passed over.
 pub(crate) fn observer(connect: &Connect) -> Result<Admin, Failure> {
-    let retry_for = connect.timeout.unwrap_or(TIMEOUT).min(OBSERVE_FOR);
+    let retry_for = connect.timeout.unwrap_or(TIMEOUT).min(OBSERVER_RETRY_TIME);
     Ok(Admin::new(Cluster::new(world(), ClusterOptions { retry_for, ..options(connect)? })))
 }
 
@@ -147,11 +149,11 @@ pub(crate) fn properties(connect: &Connect) -> Result<config::Properties, Failur
 }
 
 /// Completes when the person, or the system, wants us to stop: Ctrl-C or SIGTERM.
-pub(crate) async fn stop_asked() -> Result<(), Failure> {
+pub(crate) async fn shutdown_signal() -> Result<(), Failure> {
     use tokio::signal::unix::{SignalKind, signal};
-    let cannot = |error| Failure::new(format!("cannot listen for signals: {error}"));
-    let mut interrupt = signal(SignalKind::interrupt()).map_err(cannot)?;
-    let mut terminate = signal(SignalKind::terminate()).map_err(cannot)?;
+    let to_failure = |error| Failure::new(format!("cannot listen for signals: {error}"));
+    let mut interrupt = signal(SignalKind::interrupt()).map_err(to_failure)?;
+    let mut terminate = signal(SignalKind::terminate()).map_err(to_failure)?;
     tokio::select! {
         biased;
         _ = interrupt.recv() => {}

@@ -12,11 +12,11 @@ use world::Disk;
 use crate::failure::Failure;
 
 /// The file's name.
-pub(crate) const NAME: &str = "status.json";
+pub(crate) const FILE_NAME: &str = "status.json";
 /// The directory that holds the data of all brokers except the first.
-pub(crate) const BROKERS: &str = "brokers";
+pub(crate) const BROKERS_DIR: &str = "brokers";
 /// Where data directories are, unless the command line says otherwise.
-const ALL: &str = ".klamm";
+const DEFAULT_DATA_ROOT: &str = ".klamm";
 
 /// What is in the file.
 #[derive(Debug, Default)]
@@ -34,7 +34,7 @@ pub(crate) struct StatusFile {
 }
 
 #[derive(Serialize, Deserialize)]
-struct Stored {
+struct StatusJson {
     resources: Vec<Value>,
     #[serde(default)]
     deleted: Vec<Value>,
@@ -56,7 +56,7 @@ pub(crate) fn from_value(value: Value) -> Option<Resource> {
 impl StatusFile {
     /// The file's text.
     pub(crate) fn to_bytes(&self) -> Vec<u8> {
-        let stored = Stored {
+        let stored = StatusJson {
             resources: self.resources.iter().map(Resource::to_json).collect(),
             deleted: self.deleted.iter().map(Resource::to_json).collect(),
             unmanaged: self.unmanaged.clone(),
@@ -69,7 +69,7 @@ impl StatusFile {
 
 /// Reads the file of the data directory `dir`; `None` if there is none.
 pub(crate) fn read(disk: &dyn Disk, dir: &Path) -> Result<Option<StatusFile>, Failure> {
-    let path = dir.join(NAME);
+    let path = dir.join(FILE_NAME);
     let bytes = match disk.read(&path) {
         Ok(bytes) => bytes,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
@@ -77,12 +77,12 @@ pub(crate) fn read(disk: &dyn Disk, dir: &Path) -> Result<Option<StatusFile>, Fa
             return Err(Failure::new(format!("cannot read {}: {error}", path.display())));
         }
     };
-    let stored: Stored = serde_json::from_slice(&bytes).map_err(|error| {
+    let stored: StatusJson = serde_json::from_slice(&bytes).map_err(|error| {
         Failure::new(format!("{} is damaged: {error}", path.display())).hint(
             "delete the file; it is recreated, and only the history of the conditions is lost",
         )
     })?;
-    let resources = |all: Vec<Value>| all.into_iter().filter_map(from_value).collect();
+    let resources = |values: Vec<Value>| values.into_iter().filter_map(from_value).collect();
     Ok(Some(StatusFile {
         resources: resources(stored.resources),
         deleted: resources(stored.deleted),
@@ -96,7 +96,7 @@ pub(crate) fn read(disk: &dyn Disk, dir: &Path) -> Result<Option<StatusFile>, Fa
 pub(crate) fn find(disk: &dyn Disk, dir: Option<&Path>) -> Result<Vec<StatusFile>, Failure> {
     if let Some(dir) = dir {
         let file = read(disk, dir)?.ok_or_else(|| {
-            Failure::new(format!("there is no {NAME} in {}", dir.display()))
+            Failure::new(format!("there is no {FILE_NAME} in {}", dir.display()))
                 .hint("set --data-dir to the data directory of `klamm up`")
         })?;
         if !is_running(disk, dir) {
@@ -107,29 +107,31 @@ pub(crate) fn find(disk: &dyn Disk, dir: Option<&Path>) -> Result<Vec<StatusFile
         }
         return Ok(vec![file]);
     }
-    let mut found = Vec::new();
-    for dir in running(disk)? {
-        found.extend(read(disk, &dir)?);
+    let mut files = Vec::new();
+    for dir in running_dirs(disk)? {
+        files.extend(read(disk, &dir)?);
     }
-    Ok(found)
+    Ok(files)
 }
 
 /// The data directories here whose `klamm up` runs.
-fn running(disk: &dyn Disk) -> Result<Vec<PathBuf>, Failure> {
-    let all = Path::new(ALL);
-    let entries = match disk.read_dir(all) {
+fn running_dirs(disk: &dyn Disk) -> Result<Vec<PathBuf>, Failure> {
+    let root = Path::new(DEFAULT_DATA_ROOT);
+    let entries = match disk.read_dir(root) {
         Ok(entries) => entries,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
-        Err(error) => return Err(Failure::new(format!("cannot read {ALL}: {error}"))),
+        Err(error) => {
+            return Err(Failure::new(format!("cannot read {DEFAULT_DATA_ROOT}: {error}")));
+        }
     };
-    let dirs = entries.iter().filter(|entry| entry.is_dir).map(|entry| all.join(&entry.name));
+    let dirs = entries.iter().filter(|entry| entry.is_dir).map(|entry| root.join(&entry.name));
     Ok(dirs.filter(|dir| is_running(disk, dir)).collect())
 }
 
 /// The data directory of the one `klamm up` that runs here.
-pub(crate) fn only_running(disk: &dyn Disk) -> Result<PathBuf, Failure> {
-    let mut running = running(disk)?;
-    match (running.pop(), running.len()) {
+pub(crate) fn single_running_dir(disk: &dyn Disk) -> Result<PathBuf, Failure> {
+    let mut running_dirs = running_dirs(disk)?;
+    match (running_dirs.pop(), running_dirs.len()) {
         (Some(dir), 0) => Ok(dir),
         (None, _) => Err(Failure::new("`klamm up` is not running in this directory")
             .hint("start it, or set --data-dir")),
@@ -142,16 +144,16 @@ pub(crate) fn only_running(disk: &dyn Disk) -> Result<PathBuf, Failure> {
 
 /// Whether one of its brokers holds the data directory.
 pub(crate) fn is_running(disk: &dyn Disk, dir: &Path) -> bool {
-    let further = disk.read_dir(&dir.join(BROKERS)).unwrap_or_default();
-    let further = further.iter().map(|entry| dir.join(BROKERS).join(&entry.name));
-    std::iter::once(dir.to_owned()).chain(further).any(|dir| {
+    let broker_dirs = disk.read_dir(&dir.join(BROKERS_DIR)).unwrap_or_default();
+    let broker_dirs = broker_dirs.iter().map(|entry| dir.join(BROKERS_DIR).join(&entry.name));
+    std::iter::once(dir.to_owned()).chain(broker_dirs).any(|dir| {
         disk.exists(&dir.join("meta.properties"))
             && matches!(disk.lock(&dir.join(".lock")), Err(e) if e.kind() == io::ErrorKind::WouldBlock)
     })
 }
 
 /// Status, reason and message of the condition `Ready`; empty where nothing was said yet.
-pub(crate) fn ready(resource: &Resource) -> (String, String, String) {
+pub(crate) fn ready_columns(resource: &Resource) -> (String, String, String) {
     let ready = conditions::get(resource.conditions(), conditions::READY);
     let Some(ready) = ready else { return Default::default() };
     let status = match ready.status {
@@ -163,11 +165,11 @@ pub(crate) fn ready(resource: &Resource) -> (String, String, String) {
     let is_settled = ready.status == ConditionStatus::True
         && get(conditions::RECONCILING).is_none()
         && get(conditions::STALLED).is_none();
-    let explained = if is_settled {
+    let message_source = if is_settled {
         get(crds::topic::RECORDS_LOST).or_else(|| get(crds::topic::CONFIG_LEFTOVER))
     } else {
         Some(ready)
     };
-    let message = explained.map_or("", |condition| &condition.message);
+    let message = message_source.map_or("", |condition| &condition.message);
     (status.to_owned(), ready.reason.clone(), message.to_owned())
 }

@@ -45,8 +45,8 @@ pub(crate) fn bytes(path: &Path, limit: u64) -> Result<Vec<u8>, String> {
 
 /// Decodes UTF-8, or UTF-16 with a byte-order mark.
 pub(crate) fn decode(path: &Path, bytes: &[u8]) -> Result<String, String> {
-    let (encoding, mark) = Encoding::for_bom(bytes).unwrap_or((UTF_8, 0));
-    match encoding.decode_without_bom_handling_and_without_replacement(&bytes[mark..]) {
+    let (encoding, bom_len) = Encoding::for_bom(bytes).unwrap_or((UTF_8, 0));
+    match encoding.decode_without_bom_handling_and_without_replacement(&bytes[bom_len..]) {
         Some(text) if !text.contains('\0') => Ok(text.into_owned()),
         _ => Err(format!(
             "{} is not {} text; hint: save it as UTF-8",
@@ -78,10 +78,10 @@ mod tests {
 
     use super::*;
 
-    fn read(with: fn(&Path) -> Result<String, String>, content: &[u8]) -> Result<String, String> {
+    fn read(reader: fn(&Path) -> Result<String, String>, content: &[u8]) -> Result<String, String> {
         let mut file = tempfile::NamedTempFile::new().unwrap();
         file.write_all(content).unwrap();
-        with(file.path())
+        reader(file.path())
     }
 
     #[test]

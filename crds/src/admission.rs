@@ -5,7 +5,7 @@
 
 use serde_json::{Value, json};
 
-use crate::rules::{Declared, Holds};
+use crate::rules::{HasRules, Predicate};
 use crate::{Cluster, GROUP, Topic};
 
 /// The longest name of a Cluster, from which DNS labels are derived.
@@ -22,7 +22,7 @@ pub fn is_cluster_name(name: &str) -> bool {
 
 /// The policies and their bindings, as YAML.
 pub fn yaml() -> String {
-    let names = vec![
+    let name_rules = vec![
         validation(
             &format!(
                 "oldObject != null || (size(object.metadata.name) <= {CLUSTER_NAME_MAX} && \
@@ -45,12 +45,12 @@ pub fn yaml() -> String {
             ),
         ),
     ];
-    let objects = [policy::<Cluster>(names), policy::<Topic>(Vec::new())].concat();
-    let text = |it: &Value| serde_saphyr::to_string(it).expect("a policy is strings and maps");
+    let objects = [policy::<Cluster>(name_rules), policy::<Topic>(Vec::new())].concat();
+    let to_yaml = |it: &Value| serde_saphyr::to_string(it).expect("a policy is strings and maps");
     format!(
         "{}{}",
         crate::yaml::GENERATED,
-        objects.iter().map(text).collect::<Vec<_>>().join("---\n")
+        objects.iter().map(to_yaml).collect::<Vec<_>>().join("---\n")
     )
 }
 
@@ -59,16 +59,16 @@ fn validation(cel: &str, message: &str) -> Value {
     json!({ "expression": expression, "message": message })
 }
 
-fn policy<T: Declared>(mut validations: Vec<Value>) -> [Value; 2] {
+fn policy<T: HasRules>(mut validations: Vec<Value>) -> [Value; 2] {
     validations.push(validation(
         "!has(self.config) || self.config.all(key, \
          type(self.config[key]) != list && type(self.config[key]) != map)",
         "spec.config: values must be strings, numbers or booleans",
     ));
     for rule in T::rules().iter().filter(|rule| rule.needs_policy()) {
-        let cel = match rule.holds {
-            Holds::Always(_) => rule.cel.to_owned(),
-            Holds::OnUpdate(_) => format!("oldObject == null || ({})", rule.cel),
+        let cel = match rule.predicate {
+            Predicate::Always(_) => rule.cel.to_owned(),
+            Predicate::OnUpdate(_) => format!("oldObject == null || ({})", rule.cel),
         };
         validations.push(validation(&cel, &format!("spec{}: {}", rule.field, rule.message)));
     }

@@ -147,7 +147,7 @@ pub struct Storage {
     pub on_delete: VolumePolicy,
     /// What happens to a broker's volume after a scale-down has moved its replicas to other
     /// brokers. `Retain` keeps the volume. `Delete` deletes it.
-    #[serde(default = "delete")]
+    #[serde(default = "default_scale_down_policy")]
     pub on_scale_down: VolumePolicy,
     /// If true, brokers store their data in an `emptyDir`, and lose it with their pod. For tests.
     /// Immutable.
@@ -176,7 +176,7 @@ pub struct PoolStorage {
     pub storage_class_name: Option<String>,
 }
 
-fn delete() -> VolumePolicy {
+fn default_scale_down_policy() -> VolumePolicy {
     VolumePolicy::Delete
 }
 
@@ -234,13 +234,13 @@ pub struct Ordinals {
 
 impl Ordinals {
     /// Those of so many pods.
-    fn of(declared: Option<Self>, replicas: i32) -> Range<i32> {
+    fn to_range(declared: Option<Self>, replicas: i32) -> Range<i32> {
         let start = declared.map_or(0, |it| it.start);
         start..start.saturating_add(replicas)
     }
 
     /// How they are declared, and how many there are.
-    fn declare(ordinals: &Range<i32>) -> (Option<Self>, i32) {
+    fn from_range(ordinals: &Range<i32>) -> (Option<Self>, i32) {
         let start = ordinals.start;
         ((start != 0).then_some(Self { start }), ordinals.end - start)
     }
@@ -249,12 +249,12 @@ impl Ordinals {
 impl NodePool {
     /// The ordinals of its pods.
     pub fn pods(&self) -> Range<i32> {
-        Ordinals::of(self.ordinals, self.replicas)
+        Ordinals::to_range(self.ordinals, self.replicas)
     }
 
     /// Gives it these pods.
     pub fn set_pods(&mut self, ordinals: &Range<i32>) {
-        (self.ordinals, self.replicas) = Ordinals::declare(ordinals);
+        (self.ordinals, self.replicas) = Ordinals::from_range(ordinals);
     }
 }
 
@@ -307,7 +307,7 @@ impl TopologyKey {
 #[serde(rename_all = "camelCase")]
 pub struct Disruption {
     /// Whether to create a PodDisruptionBudget that limits evictions to one broker at a time.
-    #[serde(default = "yes")]
+    #[serde(default = "default_true")]
     pub pdb: bool,
     /// How long to wait for an unreachable node before its broker gets a new volume on another
     /// node. Applies only to node-local volumes whose data is fully replicated on other brokers.
@@ -369,8 +369,8 @@ pub enum NamespacesFrom {
 
 impl AllowedNamespaces {
     /// Whether a resource in `namespace` may name a Cluster that lies in `own`.
-    pub fn allows(&self, namespace: &str, own: &str) -> bool {
-        namespace == own
+    pub fn allows(&self, namespace: &str, cluster_namespace: &str) -> bool {
+        namespace == cluster_namespace
             || match self.from {
                 NamespacesFrom::Same => false,
                 NamespacesFrom::All => true,
@@ -386,10 +386,11 @@ impl ClusterSpec {
     /// The size and StorageClass of a pool's volumes.
     pub fn storage_of(&self, pool: Option<&str>) -> (&Quantity, Option<&String>) {
         let pool = self.node_pools.iter().find(|it| Some(it.name.as_str()) == pool);
-        let own = pool.and_then(|it| it.storage.as_ref());
+        let pool_storage = pool.and_then(|it| it.storage.as_ref());
         (
-            own.and_then(|it| it.size.as_ref()).unwrap_or(&self.storage.size),
-            own.and_then(|it| it.storage_class_name.as_ref())
+            pool_storage.and_then(|it| it.size.as_ref()).unwrap_or(&self.storage.size),
+            pool_storage
+                .and_then(|it| it.storage_class_name.as_ref())
                 .or(self.storage.storage_class_name.as_ref()),
         )
     }
@@ -408,7 +409,7 @@ impl ClusterSpec {
     }
 
     /// Whether the internal listener is to use mutual TLS; `None` if the spec leaves that open.
-    pub fn wants_internal_tls(&self) -> Option<bool> {
+    pub fn desired_internal_tls(&self) -> Option<bool> {
         match self.security.as_ref().and_then(|it| it.internal) {
             Some(protocol) => Some(protocol == InternalProtocol::MutualTls),
             None => (self.authorization.is_some() || self.has_secured_listener()).then_some(true),
@@ -416,8 +417,8 @@ impl ClusterSpec {
     }
 
     /// Whether the spec asks for TLS, authentication or authorization anywhere.
-    pub fn wants_security(&self) -> bool {
-        self.has_secured_listener() || self.wants_internal_tls() == Some(true)
+    pub fn requires_security(&self) -> bool {
+        self.has_secured_listener() || self.desired_internal_tls() == Some(true)
     }
 
     /// How many nodes there are, over all pools.
@@ -430,8 +431,8 @@ impl ClusterSpec {
 
     /// What is said of the bucket, as settings of brokers by their names. See [`TieredStorage::settings`].
     pub fn bucket_settings(&self) -> BTreeMap<String, String> {
-        let of_bucket = self.tiered_storage.as_ref().map(TieredStorage::settings);
-        let mut settings = of_bucket.unwrap_or_default();
+        let tiered_settings = self.tiered_storage.as_ref().map(TieredStorage::settings);
+        let mut settings = tiered_settings.unwrap_or_default();
         if let Some(Bootstrap { from_bucket }) = &self.bootstrap {
             // Only a new cluster looks at it.
             let restore = match from_bucket.mode {
@@ -440,19 +441,21 @@ impl ClusterSpec {
             };
             settings.insert("klamm.tier.restore".to_owned(), restore.to_owned());
             let takeover = from_bucket.takeover.iter().cloned();
-            settings.extend(takeover.map(|life| ("klamm.tier.takeover".to_owned(), life)));
+            settings.extend(
+                takeover.map(|incarnation_id| ("klamm.tier.takeover".to_owned(), incarnation_id)),
+            );
         }
         settings
     }
 
     /// The ordinals of the pods, where there are no pools.
     pub fn pods(&self) -> Range<i32> {
-        Ordinals::of(self.ordinals, self.node_count())
+        Ordinals::to_range(self.ordinals, self.node_count())
     }
 
     /// Gives a Cluster without pools these pods.
     pub fn set_pods(&mut self, ordinals: &Range<i32>) {
-        let (ordinals, replicas) = Ordinals::declare(ordinals);
+        let (ordinals, replicas) = Ordinals::from_range(ordinals);
         (self.ordinals, self.replicas) = (ordinals, Some(replicas));
     }
 
@@ -634,6 +637,6 @@ reasons! {
     }
 }
 
-fn yes() -> bool {
+fn default_true() -> bool {
     true
 }

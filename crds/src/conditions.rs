@@ -28,8 +28,8 @@ pub enum ConditionStatus {
 }
 
 impl From<bool> for ConditionStatus {
-    fn from(holds: bool) -> Self {
-        if holds { Self::True } else { Self::False }
+    fn from(is_true: bool) -> Self {
+        if is_true { Self::True } else { Self::False }
     }
 }
 
@@ -91,15 +91,15 @@ pub(crate) use reasons;
 
 /// Sets `new` in `conditions`, kept sorted by type. A condition whose status did not change keeps its
 /// `lastTransitionTime`.
-pub fn set(conditions: &mut Vec<Condition>, mut new: Condition) {
-    match conditions.binary_search_by(|c| c.type_.cmp(&new.type_)) {
-        Ok(at) => {
-            if conditions[at].status == new.status {
-                new.last_transition_time.clone_from(&conditions[at].last_transition_time);
+pub fn set(conditions: &mut Vec<Condition>, mut condition: Condition) {
+    match conditions.binary_search_by(|c| c.type_.cmp(&condition.type_)) {
+        Ok(index) => {
+            if conditions[index].status == condition.status {
+                condition.last_transition_time.clone_from(&conditions[index].last_transition_time);
             }
-            conditions[at] = new;
+            conditions[index] = condition;
         }
-        Err(at) => conditions.insert(at, new),
+        Err(index) => conditions.insert(index, condition),
     }
 }
 
@@ -133,26 +133,26 @@ pub fn set_ready(conditions: &mut Vec<Condition>, mut ready: Condition, active: 
 mod tests {
     use super::*;
 
-    fn ready(status: ConditionStatus, reason: &str, at: &str) -> Condition {
+    fn ready(status: ConditionStatus, reason: &str, time: &str) -> Condition {
         Condition {
             type_: READY.to_owned(),
             status,
             reason: reason.to_owned(),
             message: String::new(),
             observed_generation: Some(1),
-            last_transition_time: at.to_owned(),
+            last_transition_time: time.to_owned(),
         }
     }
 
     #[test]
-    fn a_condition_that_keeps_its_status_keeps_its_transition_time() {
-        let mut all = Vec::new();
-        set(&mut all, ready(ConditionStatus::False, "Creating", "t1"));
-        set(&mut all, ready(ConditionStatus::False, "Conflict", "t2"));
-        assert_eq!(all, [ready(ConditionStatus::False, "Conflict", "t1")]);
-        set(&mut all, ready(ConditionStatus::True, "InSync", "t3"));
-        assert_eq!(get(&all, READY).map(|c| c.last_transition_time.as_str()), Some("t3"));
-        clear(&mut all, READY);
-        assert!(all.is_empty());
+    fn unchanged_status_keeps_the_transition_time() {
+        let mut conditions = Vec::new();
+        set(&mut conditions, ready(ConditionStatus::False, "Creating", "t1"));
+        set(&mut conditions, ready(ConditionStatus::False, "Conflict", "t2"));
+        assert_eq!(conditions, [ready(ConditionStatus::False, "Conflict", "t1")]);
+        set(&mut conditions, ready(ConditionStatus::True, "InSync", "t3"));
+        assert_eq!(get(&conditions, READY).map(|c| c.last_transition_time.as_str()), Some("t3"));
+        clear(&mut conditions, READY);
+        assert!(conditions.is_empty());
     }
 }

@@ -116,7 +116,7 @@ pub struct Reset {
     pub when_active: WhenActive,
     /// Whether the group must already exist. If false, offsets can be set for a new group, and
     /// `topics` is required.
-    #[serde(default = "yes")]
+    #[serde(default = "default_true")]
     pub must_exist: bool,
     /// How long `whenActive: Wait` waits for the members to leave. Defaults to `1h`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -484,6 +484,6 @@ impl ConsumerGroup {
     }
 }
 
-fn yes() -> bool {
+fn default_true() -> bool {
     true
 }

@@ -90,13 +90,13 @@ fn parse(text: &str) -> Option<i64> {
     let mut total = 0i64;
     let mut rest = text;
     while !rest.is_empty() {
-        let unit_at = rest.find(|c: char| !c.is_ascii_digit())?;
-        let (number, tail) = rest.split_at(unit_at);
+        let unit_start = rest.find(|c: char| !c.is_ascii_digit())?;
+        let (number, tail) = rest.split_at(unit_start);
         if !(1..=9).contains(&number.len()) {
             return None;
         }
-        let next_at = tail.find(|c: char| c.is_ascii_digit()).unwrap_or(tail.len());
-        let (unit, tail) = tail.split_at(next_at);
+        let unit_end = tail.find(|c: char| c.is_ascii_digit()).unwrap_or(tail.len());
+        let (unit, tail) = tail.split_at(unit_end);
         let unit_ms = match unit {
             "ms" => 1,
             "s" => 1_000,
@@ -117,14 +117,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_a_person_decides_has_no_span() {
-        let of = |text: &str| SpanOrManual(text.to_owned()).duration();
-        assert_eq!(of("2h"), Some(Duration::from_secs(7200)));
-        assert_eq!((of("Manual"), of("soon")), (None, None));
+    fn manual_and_invalid_values_have_no_duration() {
+        let duration = |text: &str| SpanOrManual(text.to_owned()).duration();
+        assert_eq!(duration("2h"), Some(Duration::from_secs(7200)));
+        assert_eq!((duration("Manual"), duration("soon")), (None, None));
     }
 
     #[test]
-    fn spans_add_up_and_nonsense_is_refused() {
+    fn units_are_summed_and_invalid_durations_are_rejected() {
         for (text, ms) in [
             ("7d", 604_800_000),
             ("1h30m", 5_400_000),

@@ -116,8 +116,8 @@ pub struct Listener {
 impl Listener {
     /// The host that the spec sets for a broker, if any.
     pub fn host_of(&self, id: i32) -> Option<String> {
-        let own = self.broker(id).and_then(|it| it.advertised_host.as_ref());
-        Some(own.or(self.advertised_host.as_ref())?.replace("{id}", &id.to_string()))
+        let broker_override = self.broker(id).and_then(|it| it.advertised_host.as_ref());
+        Some(broker_override.or(self.advertised_host.as_ref())?.replace("{id}", &id.to_string()))
     }
 
     /// The port that clients use for a broker, or for the bootstrap if `id` is `None`. Returns `None` if Kubernetes assigns it.
@@ -134,22 +134,22 @@ impl Listener {
 
     /// The fixed node port of a broker or of the bootstrap.
     pub fn node_port_of(&self, id: Option<i32>) -> Option<i32> {
-        let own = id.and_then(|id| self.broker(id)?.node_port);
-        own.or_else(|| Some(self.node_port? + id.map_or(0, |id| id + 1)))
+        let broker_override = id.and_then(|id| self.broker(id)?.node_port);
+        broker_override.or_else(|| Some(self.node_port? + id.map_or(0, |id| id + 1)))
     }
 
     /// The annotations of a broker or of the bootstrap.
     pub fn annotations_of(&self, id: Option<i32>) -> BTreeMap<String, String> {
-        let mut all = self.annotations.clone();
+        let mut annotations = self.annotations.clone();
         let Some(id) = id else {
-            all.retain(|_, value| !value.contains("{id}"));
-            all.extend(self.bootstrap_annotations.clone());
-            return all;
+            annotations.retain(|_, value| !value.contains("{id}"));
+            annotations.extend(self.bootstrap_annotations.clone());
+            return annotations;
         };
-        all.extend(self.broker_annotations.clone());
-        all.extend(self.broker(id).into_iter().flat_map(|it| it.annotations.clone()));
-        all.values_mut().for_each(|value| *value = value.replace("{id}", &id.to_string()));
-        all
+        annotations.extend(self.broker_annotations.clone());
+        annotations.extend(self.broker(id).into_iter().flat_map(|it| it.annotations.clone()));
+        annotations.values_mut().for_each(|value| *value = value.replace("{id}", &id.to_string()));
+        annotations
     }
 
     fn broker(&self, id: i32) -> Option<&BrokerAddress> {

@@ -125,16 +125,16 @@ impl NamespaceGrant {
 /// Every name that a resource mentions, with its field.
 pub fn mentioned(resource: &Resource) -> Vec<(&'static NameField, String)> {
     let spec = resource.spec_json();
-    let mut all = Vec::new();
+    let mut references = Vec::new();
     for field in FIELDS.iter().filter(|it| it.kind == resource.kind()) {
         let mut names = Vec::new();
         collect(&spec, field.path, &mut names);
         if names.is_empty() && field.is_identity {
             names.push(resource.key().name);
         }
-        all.extend(names.into_iter().map(|name| (field, name)));
+        references.extend(names.into_iter().map(|name| (field, name)));
     }
-    all
+    references
 }
 
 fn collect(value: &Value, path: &[&str], names: &mut Vec<String>) {

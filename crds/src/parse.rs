@@ -16,7 +16,7 @@ use serde::{Deserialize, de};
 use serde_json::{Map, Number, Value};
 use serde_saphyr::Spanned;
 
-use crate::rules::{Declared, FieldError, broken_rules};
+use crate::rules::{FieldError, HasRules, rule_violations};
 use crate::schema::{self, field_path, item_path, nearest};
 use crate::{API_VERSION, GROUP, Kind, Resource};
 
@@ -37,7 +37,7 @@ pub struct ParseError {
     /// The column, from 1; 0 if it cannot be told.
     pub column: u64,
     /// The resource, for example `Topic orders`, if the document came that far.
-    pub resource: Option<String>,
+    pub parse_resource: Option<String>,
     /// What is wrong. The path is empty if the text is not YAML.
     pub error: Box<FieldError>,
 }
@@ -48,7 +48,7 @@ impl fmt::Display for ParseError {
         if self.line > 0 {
             write!(f, ":{}:{}", self.line, self.column)?;
         }
-        if let Some(resource) = &self.resource {
+        if let Some(resource) = &self.parse_resource {
             write!(f, ": {resource}")?;
         }
         if !self.error.path.is_empty() {
@@ -123,23 +123,29 @@ fn parse_yaml(text: &str, source: &str) -> Vec<Result<Resource, ParseError>> {
     let documents: Vec<Spanned<Node>> =
         match serde_saphyr::from_multiple_with_options(text, options) {
             Ok(documents) => documents,
-            Err(error) => return vec![Err(not_yaml(&error, source))],
+            Err(error) => return vec![Err(yaml_error(&error, source))],
         };
     let mut results = Vec::new();
     for document in documents.into_iter().flat_map(items) {
-        let mut places = BTreeMap::new();
-        let value = located(document, "", &mut places);
+        let mut locations = BTreeMap::new();
+        let value = split_locations(document, "", &mut locations);
         if value.is_null() {
             continue;
         }
-        match resource(&value) {
+        match parse_resource(&value) {
             Ok(resource) => results.push(Ok(resource)),
             Err(errors) => {
                 let name = name_of(&value);
                 results.extend(errors.into_iter().map(|error| {
-                    let (line, column) = place(&places, &error.path);
+                    let (line, column) = location_of(&locations, &error.path);
                     let (resource, error) = (name.clone(), Box::new(error));
-                    Err(ParseError { source: source.to_owned(), line, column, resource, error })
+                    Err(ParseError {
+                        source: source.to_owned(),
+                        line,
+                        column,
+                        parse_resource: resource,
+                        error,
+                    })
                 }));
             }
         }
@@ -220,27 +226,27 @@ impl<'de> Visitor<'de> for NodeVisitor {
     }
 }
 
-type Places = BTreeMap<String, (u64, u64)>;
+type Locations = BTreeMap<String, (u64, u64)>;
 
 /// Splits a node into its value and the places of its fields; a field's place is that of its key.
-fn located(node: Spanned<Node>, path: &str, places: &mut Places) -> Value {
-    let here = (node.referenced.line(), node.referenced.column());
-    places.entry(path.to_owned()).or_insert(here);
+fn split_locations(node: Spanned<Node>, path: &str, locations: &mut Locations) -> Value {
+    let location = (node.referenced.line(), node.referenced.column());
+    locations.entry(path.to_owned()).or_insert(location);
     match node.value {
         Node::Leaf(value) => value,
         Node::List(items) => Value::Array(
             items
                 .into_iter()
                 .enumerate()
-                .map(|(at, item)| located(item, &item_path(path, at), places))
+                .map(|(index, item)| split_locations(item, &item_path(path, index), locations))
                 .collect(),
         ),
         Node::Fields(fields) => {
             let mut object = Map::new();
             for (key, value) in fields {
                 let path = field_path(path, &key.value);
-                places.insert(path.clone(), (key.referenced.line(), key.referenced.column()));
-                object.insert(key.value, located(value, &path, places));
+                locations.insert(path.clone(), (key.referenced.line(), key.referenced.column()));
+                object.insert(key.value, split_locations(value, &path, locations));
             }
             Value::Object(object)
         }
@@ -248,24 +254,24 @@ fn located(node: Spanned<Node>, path: &str, places: &mut Places) -> Value {
 }
 
 /// The place of the field at `path`, or of its nearest parent that is there.
-fn place(places: &Places, path: &str) -> (u64, u64) {
+fn location_of(locations: &Locations, path: &str) -> (u64, u64) {
     let mut path = path;
     loop {
-        if let Some(place) = places.get(path) {
-            return *place;
+        if let Some(location) = locations.get(path) {
+            return *location;
         }
         match path.rfind(['.', '[']) {
-            Some(at) => path = &path[..at],
-            None => return places.get("").copied().unwrap_or((0, 0)),
+            Some(index) => path = &path[..index],
+            None => return locations.get("").copied().unwrap_or((0, 0)),
         }
     }
 }
 
-fn resource(value: &Value) -> Result<Resource, Vec<FieldError>> {
-    kind(value).map_err(|error| vec![error])?.parse(value)
+fn parse_resource(value: &Value) -> Result<Resource, Vec<FieldError>> {
+    parse_kind(value).map_err(|error| vec![error])?.parse(value)
 }
 
-fn kind(value: &Value) -> Result<Kind, FieldError> {
+fn parse_kind(value: &Value) -> Result<Kind, FieldError> {
     let Some(object) = value.as_object() else {
         return Err(FieldError::new("", "a resource is expected")
             .hint("begin with apiVersion: klamm.io/v1alpha1 and kind: Topic"));
@@ -281,9 +287,9 @@ fn kind(value: &Value) -> Result<Kind, FieldError> {
         );
     };
     if version != API_VERSION {
-        let ours = version.split('/').next() == Some(GROUP);
+        let is_klamm_group = version.split('/').next() == Some(GROUP);
         let error = FieldError::new("apiVersion", format!("unknown version: {version:?}"));
-        return Err(if ours || nearest(version, [API_VERSION]).is_some() {
+        return Err(if is_klamm_group || nearest(version, [API_VERSION]).is_some() {
             error.hint(format!("did you mean {API_VERSION}?"))
         } else {
             error.hint(format!("Klamm reads {API_VERSION} only; keep other resources elsewhere"))
@@ -292,17 +298,17 @@ fn kind(value: &Value) -> Result<Kind, FieldError> {
     Kind::ALL.into_iter().find(|kind| kind.as_str() == name).ok_or_else(|| {
         let error = FieldError::new("kind", format!("unknown kind: {name:?}"));
         match nearest(name, Kind::ALL.map(Kind::as_str)) {
-            Some(near) => error.hint(format!("did you mean {near}?")),
+            Some(suggestion) => error.hint(format!("did you mean {suggestion}?")),
             None => error.hint(format!("one of {kinds}")),
         }
     })
 }
 
-pub(crate) fn typed<T>(schema: &Value, value: &Value) -> Result<T, Vec<FieldError>>
+pub(crate) fn parse_typed<T>(schema: &Value, value: &Value) -> Result<T, Vec<FieldError>>
 where
-    T: Declared + DeserializeOwned,
+    T: HasRules + DeserializeOwned,
 {
-    let mut errors = metadata(value);
+    let mut errors = check_metadata(value);
     // The status in a file is somebody's copy; the truth is the reconciler's.
     let mut value = value.clone();
     if let Some(object) = value.as_object_mut() {
@@ -313,10 +319,10 @@ where
         return Err(errors);
     }
     remove_nulls(&mut value);
-    let typed: T = serde_json::from_value(value)
+    let resource: T = serde_json::from_value(value)
         .map_err(|error| vec![FieldError::new("", error.to_string())])?;
-    let broken = broken_rules(None, &typed);
-    if broken.is_empty() { Ok(typed) } else { Err(broken) }
+    let violations = rule_violations(None, &resource);
+    if violations.is_empty() { Ok(resource) } else { Err(violations) }
 }
 
 /// Removes null fields, which count as absent.
@@ -332,8 +338,8 @@ fn remove_nulls(value: &mut Value) {
 }
 
 /// What the API server checks of `metadata`, which no CRD's schema may describe.
-fn metadata(value: &Value) -> Vec<FieldError> {
-    const KNOWN: [&str; 14] = [
+fn check_metadata(value: &Value) -> Vec<FieldError> {
+    const KNOWN_FIELDS: [&str; 14] = [
         "annotations",
         "creationTimestamp",
         "deletionGracePeriodSeconds",
@@ -353,10 +359,10 @@ fn metadata(value: &Value) -> Vec<FieldError> {
         return vec![FieldError::new("metadata", "is required").hint("metadata: {name: orders}")];
     };
     let mut errors = Vec::new();
-    for key in metadata.keys().filter(|key| !KNOWN.contains(&key.as_str())) {
+    for key in metadata.keys().filter(|key| !KNOWN_FIELDS.contains(&key.as_str())) {
         let error = FieldError::new(field_path("metadata", key), "unknown field");
-        errors.push(match nearest(key, KNOWN) {
-            Some(near) => error.hint(format!("did you mean {near}?")),
+        errors.push(match nearest(key, KNOWN_FIELDS) {
+            Some(suggestion) => error.hint(format!("did you mean {suggestion}?")),
             None => error,
         });
     }
@@ -382,15 +388,15 @@ fn metadata(value: &Value) -> Vec<FieldError> {
     errors
 }
 
-fn is_dns_name(name: &str, max: usize, dots: bool) -> bool {
+fn is_dns_name(name: &str, max: usize, allow_dots: bool) -> bool {
     let label = |label: &str| {
-        let inside = |b: u8| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-';
+        let is_label_byte = |b: u8| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-';
         !label.is_empty()
-            && label.bytes().all(inside)
+            && label.bytes().all(is_label_byte)
             && !label.starts_with('-')
             && !label.ends_with('-')
     };
-    name.len() <= max && if dots { name.split('.').all(label) } else { label(name) }
+    name.len() <= max && if allow_dots { name.split('.').all(label) } else { label(name) }
 }
 
 fn name_of(value: &Value) -> Option<String> {
@@ -399,8 +405,9 @@ fn name_of(value: &Value) -> Option<String> {
     Some(format!("{kind} {name}"))
 }
 
-fn not_yaml(error: &serde_saphyr::Error, source: &str) -> ParseError {
-    let (line, column) = error.location().map_or((0, 0), |at| (at.line(), at.column()));
+fn yaml_error(error: &serde_saphyr::Error, source: &str) -> ParseError {
+    let (line, column) =
+        error.location().map_or((0, 0), |location| (location.line(), location.column()));
     let text = error.without_snippet().to_string();
     // The place is said already, and the library's options are not the reader's.
     let first = text.lines().next().unwrap_or_default();
@@ -414,5 +421,11 @@ fn not_yaml(error: &serde_saphyr::Error, source: &str) -> ParseError {
     } else {
         FieldError::new("", format!("not YAML: {first}"))
     };
-    ParseError { source: source.to_owned(), line, column, resource: None, error: Box::new(error) }
+    ParseError {
+        source: source.to_owned(),
+        line,
+        column,
+        parse_resource: None,
+        error: Box::new(error),
+    }
 }

@@ -43,12 +43,12 @@ impl JsonSchema for Quantity {
 }
 
 fn parse(text: &str) -> Option<i64> {
-    let unit_at = text.find(|c: char| c.is_ascii_alphabetic()).unwrap_or(text.len());
-    let (number, unit) = text.split_at(unit_at);
-    let (whole, fraction) = number.split_once('.').unwrap_or((number, "0"));
-    let digits =
+    let unit_start = text.find(|c: char| c.is_ascii_alphabetic()).unwrap_or(text.len());
+    let (number, unit) = text.split_at(unit_start);
+    let (integer, fraction) = number.split_once('.').unwrap_or((number, "0"));
+    let is_digits =
         |s: &str, max: usize| (1..=max).contains(&s.len()) && s.bytes().all(|b| b.is_ascii_digit());
-    if !digits(whole, 15) || !digits(fraction, 3) {
+    if !is_digits(integer, 15) || !is_digits(fraction, 3) {
         return None;
     }
     let factor: i128 = match unit {
@@ -68,7 +68,7 @@ fn parse(text: &str) -> Option<i64> {
         _ => return None,
     };
     // In thousandths, so that three decimal places are exact; 18 digits times 2^60 fit 128 bits.
-    let thousandths = format!("{whole}{fraction:0<3}").parse::<i128>().ok()?;
+    let thousandths = format!("{integer}{fraction:0<3}").parse::<i128>().ok()?;
     let bytes = (thousandths * factor + 999) / 1000;
     i64::try_from(bytes).ok()
 }
@@ -78,7 +78,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn amounts_are_read_as_kubernetes_reads_them() {
+    fn quantities_are_parsed_as_in_kubernetes() {
         for (text, bytes) in [
             ("0", 0),
             ("10", 10),

@@ -26,11 +26,11 @@ impl ClusterSpec {
     /// The listener that secures the registry; `None` if the registry is off.
     pub fn registry_listener(&self) -> Option<Listener> {
         let name = self.schema_registry.as_ref()?.listener.as_ref();
-        let named = self
+        let candidates = self
             .client_listeners()
             .into_iter()
             .filter(|it| name.is_none_or(|name| *name == it.name));
-        named.min_by_key(|it| it.type_ != ListenerType::Internal)
+        candidates.min_by_key(|it| it.type_ != ListenerType::Internal)
     }
 
     /// The registry's URL at `address`; `None` if the registry is off.

@@ -22,21 +22,21 @@ pub fn to_text(value: Value) -> String {
     }
 }
 
-pub(crate) fn text<'de, D: Deserializer<'de>>(from: D) -> Result<String, D::Error> {
-    Value::deserialize(from).map(to_text)
+pub(crate) fn text<'de, D: Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> {
+    Value::deserialize(deserializer).map(to_text)
 }
 
 pub(crate) fn map<'de, D: Deserializer<'de>>(
-    from: D,
+    deserializer: D,
 ) -> Result<BTreeMap<String, String>, D::Error> {
-    let values = BTreeMap::<String, Value>::deserialize(from)?;
+    let values = BTreeMap::<String, Value>::deserialize(deserializer)?;
     Ok(values.into_iter().map(|(key, value)| (key, to_text(value))).collect())
 }
 
 /// Reads a list whose items are `NAME` or `{name: NAME}`, without duplicates.
-pub(crate) fn names<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<String>, D::Error> {
+pub(crate) fn names<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<String>, D::Error> {
     let mut names = Vec::new();
-    for item in Vec::<Value>::deserialize(from)? {
+    for item in Vec::<Value>::deserialize(deserializer)? {
         let name = to_text(item.get("name").unwrap_or(&item).clone());
         if !names.contains(&name) {
             names.push(name);

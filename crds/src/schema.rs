@@ -39,7 +39,7 @@ pub const KEYWORDS: [&str; 24] = [
 ];
 
 /// The schema of one kind, as the CRD holds it, with the three fields that every kind has.
-pub fn of<T: CustomResourceExt>() -> Value {
+pub fn for_kind<T: CustomResourceExt>() -> Value {
     let crd = serde_json::to_value(T::crd()).expect("a CRD is made of strings, numbers and maps");
     let schema = crd.pointer("/spec/versions/0/schema/openAPIV3Schema");
     let mut schema = schema.cloned().expect("every CRD has a schema");
@@ -52,14 +52,14 @@ pub fn of<T: CustomResourceExt>() -> Value {
 /// What is wrong with `value` by `schema`; empty if nothing is.
 pub fn check(schema: &Value, value: &Value) -> Vec<FieldError> {
     let mut errors = Vec::new();
-    node(schema, value, "", &mut errors);
+    check_node(schema, value, "", &mut errors);
     errors
 }
 
 /// The path of the field `key` of the object at `path`.
 pub fn field_path(path: &str, key: &str) -> String {
-    let plain = key.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'-' || b == b'_');
-    match (path.is_empty(), plain && !key.is_empty()) {
+    let is_identifier = key.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'-' || b == b'_');
+    match (path.is_empty(), is_identifier && !key.is_empty()) {
         (true, true) => key.to_owned(),
         (false, true) => format!("{path}.{key}"),
         (_, false) => format!("{path}[{key:?}]"),
@@ -67,11 +67,11 @@ pub fn field_path(path: &str, key: &str) -> String {
 }
 
 /// The path of item `at` of the list at `path`.
-pub fn item_path(path: &str, at: usize) -> String {
-    format!("{path}[{at}]")
+pub fn item_path(path: &str, index: usize) -> String {
+    format!("{path}[{index}]")
 }
 
-fn node(schema: &Value, value: &Value, path: &str, errors: &mut Vec<FieldError>) {
+fn check_node(schema: &Value, value: &Value, path: &str, errors: &mut Vec<FieldError>) {
     let Some(schema) = schema.as_object() else { return };
     let expected = match (schema.get("type").and_then(Value::as_str), value) {
         (Some(expected), _) => expected,
@@ -79,26 +79,26 @@ fn node(schema: &Value, value: &Value, path: &str, errors: &mut Vec<FieldError>)
         (None, Value::Object(_)) if schema.contains_key("properties") => "object",
         (None, Value::Number(_)) if schema.contains_key("x-kubernetes-int-or-string") => "integer",
         (None, Value::Number(_) | Value::Bool(_)) => {
-            return string(schema, &crate::scalar::to_text(value.clone()), path, errors);
+            return check_string(schema, &crate::scalar::to_text(value.clone()), path, errors);
         }
         (None, _) => "string",
     };
     match (expected, value) {
-        ("object", Value::Object(object)) => fields(schema, object, path, errors),
-        ("array", Value::Array(items)) => list(schema, items, path, errors),
-        ("string", Value::String(text)) => string(schema, text, path, errors),
+        ("object", Value::Object(object)) => check_object(schema, object, path, errors),
+        ("array", Value::Array(items)) => check_array(schema, items, path, errors),
+        ("string", Value::String(text)) => check_string(schema, text, path, errors),
         ("integer", Value::Number(number)) if number.is_i64() || number.is_u64() => {
-            integer(schema, number, path, errors);
+            check_integer(schema, number, path, errors);
         }
         ("boolean", Value::Bool(_)) => {}
-        (_, found) => {
+        (_, actual) => {
             let error = FieldError::new(
                 path,
-                format!("expected {}, found {}", a(expected), describe(found)),
+                format!("expected {}, found {}", describe_type(expected), describe(actual)),
             );
-            errors.push(match (expected, found) {
+            errors.push(match (expected, actual) {
                 ("string", Value::Number(_) | Value::Bool(_)) => {
-                    error.hint(format!("put it in quotes: \"{found}\""))
+                    error.hint(format!("put it in quotes: \"{actual}\""))
                 }
                 ("integer", Value::String(text)) if text.parse::<i64>().is_ok() => {
                     error.hint(format!("leave the quotes out: {text}"))
@@ -111,18 +111,18 @@ fn node(schema: &Value, value: &Value, path: &str, errors: &mut Vec<FieldError>)
     }
 }
 
-fn fields(
+fn check_object(
     schema: &Map<String, Value>,
     object: &Map<String, Value>,
     path: &str,
     errors: &mut Vec<FieldError>,
 ) {
     let no_fields = Map::new();
-    let known = schema.get("properties").and_then(Value::as_object);
+    let properties = schema.get("properties").and_then(Value::as_object);
     let additional = schema.get("additionalProperties").filter(|it| it.is_object());
     // Neither fields nor a map: `metadata` and parts of pods, which the API server checks by itself.
-    let open = known.is_none() && additional.is_none();
-    let known = known.unwrap_or(&no_fields);
+    let is_free_form = properties.is_none() && additional.is_none();
+    let properties = properties.unwrap_or(&no_fields);
     for required in schema.get("required").and_then(Value::as_array).into_iter().flatten() {
         let required = required.as_str().unwrap_or_default();
         if object.get(required).is_none_or(Value::is_null) {
@@ -131,35 +131,45 @@ fn fields(
     }
     for (key, value) in object {
         let path = field_path(path, key);
-        match (known.get(key), additional) {
+        match (properties.get(key), additional) {
             (Some(schema), _) => {
                 // A null field counts as absent, as on Kubernetes.
                 if !value.is_null() {
-                    node(schema, value, &path, errors);
+                    check_node(schema, value, &path, errors);
                 }
             }
-            (None, Some(schema)) => node(schema, value, &path, errors),
-            (None, None) if open => {}
+            (None, Some(schema)) => check_node(schema, value, &path, errors),
+            (None, None) if is_free_form => {}
             (None, None) => {
                 let error = FieldError::new(path, "unknown field");
-                errors.push(match nearest(key, known.keys().map(String::as_str)) {
-                    Some(near) => error.hint(format!("did you mean {near}?")),
+                errors.push(match nearest(key, properties.keys().map(String::as_str)) {
+                    Some(suggestion) => error.hint(format!("did you mean {suggestion}?")),
                     None => error.hint(format!(
                         "valid fields: {}",
-                        known.keys().map(String::as_str).collect::<Vec<_>>().join(", ")
+                        properties.keys().map(String::as_str).collect::<Vec<_>>().join(", ")
                     )),
                 });
             }
         }
     }
     let present = object.values().filter(|value| !value.is_null()).count();
-    count(schema, ("minProperties", "maxProperties"), present, "fields", path, errors);
+    check_count(schema, ("minProperties", "maxProperties"), present, "fields", path, errors);
 }
 
-fn list(schema: &Map<String, Value>, items: &[Value], path: &str, errors: &mut Vec<FieldError>) {
-    count(schema, ("minItems", "maxItems"), items.len(), "items", path, errors);
-    for (at, item) in items.iter().enumerate() {
-        node(schema.get("items").unwrap_or(&Value::Null), item, &item_path(path, at), errors);
+fn check_array(
+    schema: &Map<String, Value>,
+    items: &[Value],
+    path: &str,
+    errors: &mut Vec<FieldError>,
+) {
+    check_count(schema, ("minItems", "maxItems"), items.len(), "items", path, errors);
+    for (index, item) in items.iter().enumerate() {
+        check_node(
+            schema.get("items").unwrap_or(&Value::Null),
+            item,
+            &item_path(path, index),
+            errors,
+        );
     }
     let keys: Vec<&str> = match schema.get("x-kubernetes-list-type").and_then(Value::as_str) {
         Some("set") => Vec::new(),
@@ -176,25 +186,32 @@ fn list(schema: &Map<String, Value>, items: &[Value], path: &str, errors: &mut V
         keys => keys.iter().map(|key| format!("{} ", item[*key])).collect(),
     };
     let mut seen = std::collections::BTreeSet::new();
-    for (at, item) in items.iter().enumerate() {
+    for (index, item) in items.iter().enumerate() {
         if !seen.insert(identity(item)) {
-            let what = identity(item);
+            let duplicate = identity(item);
             errors.push(FieldError::new(
-                item_path(path, at),
-                format!("duplicate entry: {}", what.trim_end()),
+                item_path(path, index),
+                format!("duplicate entry: {}", duplicate.trim_end()),
             ));
         }
     }
 }
 
-fn string(schema: &Map<String, Value>, text: &str, path: &str, errors: &mut Vec<FieldError>) {
-    count(schema, ("minLength", "maxLength"), text.chars().count(), "characters", path, errors);
+fn check_string(schema: &Map<String, Value>, text: &str, path: &str, errors: &mut Vec<FieldError>) {
+    check_count(
+        schema,
+        ("minLength", "maxLength"),
+        text.chars().count(),
+        "characters",
+        path,
+        errors,
+    );
     if let Some(allowed) = schema.get("enum").and_then(Value::as_array) {
         let allowed: Vec<&str> = allowed.iter().filter_map(Value::as_str).collect();
         if !allowed.contains(&text) {
             let error = FieldError::new(path, format!("unknown value: {text:?}"));
             errors.push(match nearest(text, allowed.iter().copied()) {
-                Some(near) => error.hint(format!("did you mean {near}?")),
+                Some(suggestion) => error.hint(format!("did you mean {suggestion}?")),
                 None => error.hint(format!("one of {}", allowed.join(", "))),
             });
         }
@@ -226,7 +243,7 @@ fn string(schema: &Map<String, Value>, text: &str, path: &str, errors: &mut Vec<
     }
 }
 
-fn integer(
+fn check_integer(
     schema: &Map<String, Value>,
     number: &serde_json::Number,
     path: &str,
@@ -245,27 +262,27 @@ fn integer(
     }
 }
 
-fn count(
+fn check_count(
     schema: &Map<String, Value>,
     (min, max): (&str, &str),
-    found: usize,
+    actual: usize,
     unit: &str,
     path: &str,
     errors: &mut Vec<FieldError>,
 ) {
     let bound = |key: &str| schema.get(key).and_then(Value::as_u64);
-    let (min, max, found) = (bound(min).unwrap_or(0), bound(max), found as u64);
-    if found < min || max.is_some_and(|max| found > max) {
-        let wanted = match max {
+    let (min, max, actual) = (bound(min).unwrap_or(0), bound(max), actual as u64);
+    if actual < min || max.is_some_and(|max| actual > max) {
+        let expected = match max {
             Some(max) if max == min => format!("exactly {min}"),
             Some(max) => format!("{min} to {max}"),
             None => format!("at least {min}"),
         };
-        errors.push(FieldError::new(path, format!("must have {wanted} {unit}: {found}")));
+        errors.push(FieldError::new(path, format!("must have {expected} {unit}: {actual}")));
     }
 }
 
-fn a(type_: &str) -> &'static str {
+fn describe_type(type_: &str) -> &'static str {
     match type_ {
         "object" => "fields",
         "array" => "a list",
@@ -312,7 +329,7 @@ mod tests {
     use super::nearest;
 
     #[test]
-    fn the_nearest_name_is_close_or_none() {
+    fn only_similar_names_are_suggested() {
         let known = ["partitions", "replicas", "retention", "config"];
         assert_eq!(nearest("partition", known), Some("partitions"));
         assert_eq!(nearest("Replicas", known), Some("replicas"));

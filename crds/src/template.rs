@@ -102,7 +102,7 @@ pub struct Template {
     #[schemars(schema_with = "open_object")]
     pub container_security_context: Option<Value>,
     /// How long a broker may take to hand over its leadership before it is killed, in seconds.
-    #[serde(default = "grace_default")]
+    #[serde(default = "default_grace_period")]
     #[schemars(range(min = 30, max = 86_400))]
     pub termination_grace_period_seconds: i64,
 }
@@ -130,7 +130,7 @@ impl Default for Template {
             init_containers: Vec::new(),
             security_context: None,
             container_security_context: None,
-            termination_grace_period_seconds: GRACE_DEFAULT,
+            termination_grace_period_seconds: DEFAULT_GRACE_PERIOD_SECONDS,
         }
     }
 }
@@ -162,10 +162,10 @@ pub struct Resources {
 
 /// For lease and hand-over. Kubernetes looks at a namespace that is deleted again after half of what its pods have, so
 /// longer ones would have people wait for minutes (ADR 0010).
-pub const GRACE_DEFAULT: i64 = 60;
+pub const DEFAULT_GRACE_PERIOD_SECONDS: i64 = 60;
 
-fn grace_default() -> i64 {
-    GRACE_DEFAULT
+fn default_grace_period() -> i64 {
+    DEFAULT_GRACE_PERIOD_SECONDS
 }
 
 fn open_object(_: &mut SchemaGenerator) -> Schema {

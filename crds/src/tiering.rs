@@ -53,13 +53,13 @@ impl TieredStorage {
     /// keys and certificates.
     pub fn settings(&self) -> BTreeMap<String, String> {
         let path_style = self.path_style.map(|it| it.to_string());
-        let by_default = Some(self.enabled_by_default.to_string());
+        let enabled_by_default = Some(self.enabled_by_default.to_string());
         let settings = [
             ("klamm.tier.bucket", Some(self.bucket.clone())),
             ("klamm.tier.region", self.region.clone()),
             ("klamm.tier.endpoint", self.endpoint.clone()),
             ("klamm.tier.path.style", path_style),
-            ("klamm.remote.storage.enable", by_default),
+            ("klamm.remote.storage.enable", enabled_by_default),
         ];
         settings.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?))).collect()
     }
@@ -126,7 +126,7 @@ pub enum FromBucketMode {
 pub struct Tiering {
     /// Whether closed segments are uploaded to the bucket (`remote.storage.enable`). They stay
     /// readable and expire according to `retention`.
-    #[serde(default = "yes")]
+    #[serde(default = "default_true")]
     pub enabled: bool,
     /// How long uploaded records are also kept on local disk, for example `6h`
     /// (`local.retention.ms`). Defaults to the topic's retention.
@@ -138,6 +138,6 @@ pub struct Tiering {
     pub local_bytes: Option<Quantity>,
 }
 
-fn yes() -> bool {
+fn default_true() -> bool {
     true
 }

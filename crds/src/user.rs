@@ -274,8 +274,8 @@ reasons! {
 impl User {
     /// The resource's namespace, if it differs from its Cluster's.
     pub fn foreign_namespace(&self) -> Option<&str> {
-        let own = self.metadata.namespace.as_deref().unwrap_or("default");
-        (self.spec.cluster_ref.namespace.as_deref()? != own).then_some(own)
+        let namespace = self.metadata.namespace.as_deref().unwrap_or("default");
+        (self.spec.cluster_ref.namespace.as_deref()? != namespace).then_some(namespace)
     }
 
     /// The SASL user name or certificate common name. Namespaces contain no dots, so no namespace

@@ -22,7 +22,7 @@ pub fn definitions() -> Vec<Value> {
         .map(|crd| {
             let mut crd =
                 serde_json::to_value(crd).expect("a CRD is made of strings, numbers and maps");
-            whole_numbers(&mut crd);
+            floats_to_integers(&mut crd);
             remove_nullable(
                 &mut crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"],
             );
@@ -40,16 +40,16 @@ fn remove_nullable(schema: &mut Value) {
 }
 
 /// Bounds are floats in Kubernetes' types; ours are all whole, and read better so.
-fn whole_numbers(value: &mut Value) {
+fn floats_to_integers(value: &mut Value) {
     match value {
         Value::Number(number) => {
-            let whole = number.as_f64().filter(|it| it.fract() == 0.0 && it.abs() < 9e15);
-            if let Some(whole) = whole {
-                *number = Number::from(whole as i64);
+            let integer = number.as_f64().filter(|it| it.fract() == 0.0 && it.abs() < 9e15);
+            if let Some(integer) = integer {
+                *number = Number::from(integer as i64);
             }
         }
-        Value::Array(items) => items.iter_mut().for_each(whole_numbers),
-        Value::Object(object) => object.values_mut().for_each(whole_numbers),
+        Value::Array(items) => items.iter_mut().for_each(floats_to_integers),
+        Value::Object(object) => object.values_mut().for_each(floats_to_integers),
         Value::Null | Value::Bool(_) | Value::String(_) => {}
     }
 }
@@ -75,43 +75,49 @@ pub fn reference() -> String {
          Sizes are numbers of bytes or strings such as `10Gi` or `500M`; durations are strings such as `7d` or \
          `1h30m`.\n"
     );
-    for (crd, of) in definitions().iter().zip(Kind::ALL) {
-        kind(&mut page, crd, &of.reasons(), &of.describe_rules());
+    for (crd, resource_kind) in definitions().iter().zip(Kind::ALL) {
+        write_kind(&mut page, crd, &resource_kind.reasons(), &resource_kind.describe_rules());
     }
     page
 }
 
-pub(crate) fn rules<T: crate::rules::Declared>() -> String {
+pub(crate) fn format_rules<T: crate::rules::HasRules>() -> String {
     T::rules().iter().map(|rule| format!("- `spec{}` {}\n", rule.field, rule.message)).collect()
 }
 
-fn kind(page: &mut String, crd: &Value, reasons: &[(&str, &str)], rules: &str) {
+fn write_kind(page: &mut String, crd: &Value, reasons: &[(&str, &str)], rules: &str) {
     let names = &crd["spec"]["names"];
     let schema = &crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"];
-    let word = |key: &str| names[key].as_str().unwrap_or_default();
-    let short = names["shortNames"][0].as_str().unwrap_or_default();
-    let about = schema["description"].as_str().unwrap_or_default();
-    section(page, format_args!("\n## {}\n\n{about}\n", word("kind")));
-    section(page, format_args!("`kubectl get {}`, or `{short}` for short.\n", word("plural")));
+    let name_field = |key: &str| names[key].as_str().unwrap_or_default();
+    let short_name = names["shortNames"][0].as_str().unwrap_or_default();
+    let description = schema["description"].as_str().unwrap_or_default();
+    append(page, format_args!("\n## {}\n\n{description}\n", name_field("kind")));
+    append(
+        page,
+        format_args!("`kubectl get {}`, or `{short_name}` for short.\n", name_field("plural")),
+    );
     for part in ["spec", "status"] {
-        section(page, format_args!("\n### {} {part}\n\n", word("kind")));
-        section(
+        append(page, format_args!("\n### {} {part}\n\n", name_field("kind")));
+        append(
             page,
             format_args!("| Field | Type | Default | Description |\n| --- | --- | --- | --- |\n"),
         );
-        fields(page, &schema["properties"][part], "");
+        write_fields(page, &schema["properties"][part], "");
     }
-    section(page, format_args!("\n### {} rules\n\n{rules}", word("kind")));
-    section(
+    append(page, format_args!("\n### {} rules\n\n{rules}", name_field("kind")));
+    append(
         page,
-        format_args!("\n### {} reasons\n\n| Reason | Meaning |\n| --- | --- |\n", word("kind")),
+        format_args!(
+            "\n### {} reasons\n\n| Reason | Meaning |\n| --- | --- |\n",
+            name_field("kind")
+        ),
     );
     for (reason, meaning) in reasons {
-        section(page, format_args!("| `{reason}` | {meaning} |\n"));
+        append(page, format_args!("| `{reason}` | {meaning} |\n"));
     }
 }
 
-fn fields(page: &mut String, schema: &Value, path: &str) {
+fn write_fields(page: &mut String, schema: &Value, path: &str) {
     let Some(properties) = schema["properties"].as_object() else { return };
     let required: Vec<&str> =
         schema["required"].as_array().into_iter().flatten().filter_map(Value::as_str).collect();
@@ -123,13 +129,16 @@ fn fields(page: &mut String, schema: &Value, path: &str) {
             None if required.contains(&name.as_str()) => "required".to_owned(),
             None => String::new(),
         };
-        let about = field.get("description").and_then(Value::as_str).unwrap_or_default();
-        let about = about.replace('\n', " ").replace('|', "\\|");
-        section(page, format_args!("| `{path}` | {} | {default} | {about} |\n", type_of(field)));
+        let description = field.get("description").and_then(Value::as_str).unwrap_or_default();
+        let description = description.replace('\n', " ").replace('|', "\\|");
+        append(
+            page,
+            format_args!("| `{path}` | {} | {default} | {description} |\n", type_of(field)),
+        );
         if let Some(items) = field.get("items") {
-            fields(page, items, &format!("{path}[]"));
+            write_fields(page, items, &format!("{path}[]"));
         }
-        fields(page, &Value::Object(field.clone()), &path);
+        write_fields(page, &Value::Object(field.clone()), &path);
     }
 }
 
@@ -160,6 +169,6 @@ fn type_of(field: &Map<String, Value>) -> String {
     }
 }
 
-fn section(page: &mut String, text: std::fmt::Arguments<'_>) {
+fn append(page: &mut String, text: std::fmt::Arguments<'_>) {
     page.write_fmt(text).expect("a String takes any text");
 }

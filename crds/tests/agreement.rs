@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use crds::rules::Declared;
+use crds::rules::HasRules;
 use crds::{Cluster, ConsumerGroup, Schema, Topic, User, schema};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -32,8 +32,8 @@ fn object(kind: &str, spec: &Value) -> Value {
 }
 
 /// The CRD's schema, with the rules of the admission policy added.
-fn with_policy_rules<T: Declared>() -> Value {
-    let mut schema = schema::of::<T>();
+fn with_policy_rules<T: HasRules>() -> Value {
+    let mut schema = schema::for_kind::<T>();
     let rules =
         schema["properties"]["spec"]["x-kubernetes-validations"].as_array_mut().expect("rules");
     rules.extend(
@@ -46,7 +46,7 @@ fn with_policy_rules<T: Declared>() -> Value {
 }
 
 /// What the API server says.
-fn by_the_crd<T: Declared>(old: Option<&Value>, new: &Value) -> Vec<String> {
+fn crd_errors<T: HasRules>(old: Option<&Value>, new: &Value) -> Vec<String> {
     let schema = with_policy_rules::<T>();
     let structural = schema::check(&schema, new);
     if !structural.is_empty() {
@@ -67,43 +67,48 @@ fn by_the_crd<T: Declared>(old: Option<&Value>, new: &Value) -> Vec<String> {
 }
 
 /// What a laptop says: the walk over the document, then the typed rules.
-fn by_validate<T>(old: Option<&Value>, new: &Value) -> Vec<String>
+fn local_errors<T>(old: Option<&Value>, new: &Value) -> Vec<String>
 where
-    T: Declared + DeserializeOwned,
+    T: HasRules + DeserializeOwned,
 {
-    let structural = schema::check(&schema::of::<T>(), new);
+    let structural = schema::check(&schema::for_kind::<T>(), new);
     if !structural.is_empty() {
         return structural.into_iter().map(|it| it.path).collect();
     }
     let text = serde_json::to_string(new).expect("a value is JSON");
-    let errors: Vec<String> = crds::parse(&text, "it")
+    let parse_errors: Vec<String> = crds::parse(&text, "it")
         .into_iter()
         .filter_map(|it| it.err().map(|error| error.error.path.clone()))
         .collect();
-    let typed = |value: &Value| {
+    let deserialize = |value: &Value| {
         let mut value = value.clone();
         let spec = value["spec"].as_object_mut().expect("a spec has fields");
         spec.retain(|_, it| !it.is_null());
         serde_json::from_value::<T>(value).expect("the schema holds")
     };
-    let again = crds::validate(old.map(typed).as_ref(), &typed(new));
-    let again: Vec<String> = again.into_iter().map(|error| error.path).collect();
+    let validate_errors = crds::validate(old.map(deserialize).as_ref(), &deserialize(new));
+    let validate_errors: Vec<String> =
+        validate_errors.into_iter().map(|error| error.path).collect();
     // The parser knows no older version; what it blames, `validate` must blame as well.
-    assert!(errors.iter().all(|it| again.contains(it)), "{errors:?} but {again:?}");
-    again
+    assert!(
+        parse_errors.iter().all(|it| validate_errors.contains(it)),
+        "{parse_errors:?} but {validate_errors:?}"
+    );
+    validate_errors
 }
 
 fn check<T>(case: &Case)
 where
-    T: Declared + DeserializeOwned,
+    T: HasRules + DeserializeOwned,
 {
     let old = case.was.as_ref().map(|spec| object(&case.kind, spec));
     let new = object(&case.kind, &case.spec);
     let expected: BTreeSet<String> = case.blames.iter().cloned().collect();
-    let by_the_crd: BTreeSet<String> = by_the_crd::<T>(old.as_ref(), &new).into_iter().collect();
-    let by_validate: BTreeSet<String> = by_validate::<T>(old.as_ref(), &new).into_iter().collect();
-    assert_eq!(by_the_crd, expected, "by the CRD, {}: {}", case.kind, case.case);
-    assert_eq!(by_validate, expected, "by validate, {}: {}", case.kind, case.case);
+    let from_crd: BTreeSet<String> = crd_errors::<T>(old.as_ref(), &new).into_iter().collect();
+    let from_validate: BTreeSet<String> =
+        local_errors::<T>(old.as_ref(), &new).into_iter().collect();
+    assert_eq!(from_crd, expected, "by the CRD, {}: {}", case.kind, case.case);
+    assert_eq!(from_validate, expected, "by validate, {}: {}", case.kind, case.case);
 }
 
 fn cases() -> Vec<Case> {
@@ -111,7 +116,7 @@ fn cases() -> Vec<Case> {
 }
 
 #[test]
-fn the_laptop_and_the_crd_agree_on_every_object() {
+fn local_validation_and_crd_agree_on_every_object() {
     for case in cases() {
         match case.kind.as_str() {
             "Cluster" => check::<Cluster>(&case),
@@ -125,48 +130,48 @@ fn the_laptop_and_the_crd_agree_on_every_object() {
 }
 
 #[test]
-fn every_rule_is_broken_by_some_object() {
-    let mut broken: BTreeSet<(String, &str)> = BTreeSet::new();
+fn every_rule_is_violated_by_some_object() {
+    let mut violated: BTreeSet<(String, &str)> = BTreeSet::new();
     for case in cases() {
         let old = case.was.as_ref().map(|spec| object(&case.kind, spec));
         let new = object(&case.kind, &case.spec);
         if !case.blames.is_empty() {
-            broken.extend(match case.kind.as_str() {
-                "Cluster" => broken_rules::<Cluster>(old.as_ref(), &new),
-                "Topic" => broken_rules::<Topic>(old.as_ref(), &new),
-                "User" => broken_rules::<User>(old.as_ref(), &new),
-                "Schema" => broken_rules::<Schema>(old.as_ref(), &new),
-                _ => broken_rules::<ConsumerGroup>(old.as_ref(), &new),
+            violated.extend(match case.kind.as_str() {
+                "Cluster" => violated_rules::<Cluster>(old.as_ref(), &new),
+                "Topic" => violated_rules::<Topic>(old.as_ref(), &new),
+                "User" => violated_rules::<User>(old.as_ref(), &new),
+                "Schema" => violated_rules::<Schema>(old.as_ref(), &new),
+                _ => violated_rules::<ConsumerGroup>(old.as_ref(), &new),
             });
         }
     }
-    let all = names::<Cluster>()
-        .chain(names::<Topic>())
-        .chain(names::<User>())
-        .chain(names::<Schema>())
-        .chain(names::<ConsumerGroup>());
-    let missing: Vec<_> = all.filter(|rule| !broken.contains(rule)).collect();
+    let all = rule_ids::<Cluster>()
+        .chain(rule_ids::<Topic>())
+        .chain(rule_ids::<User>())
+        .chain(rule_ids::<Schema>())
+        .chain(rule_ids::<ConsumerGroup>());
+    let missing: Vec<_> = all.filter(|rule| !violated.contains(rule)).collect();
     assert!(missing.is_empty(), "no object breaks {missing:?}");
 }
 
-fn names<T: Declared>() -> impl Iterator<Item = (String, &'static str)> {
+fn rule_ids<T: HasRules>() -> impl Iterator<Item = (String, &'static str)> {
     let kind = T::crd().spec.names.kind;
     T::rules().iter().map(move |rule| (kind.clone(), rule.cel))
 }
 
-fn broken_rules<T: Declared>(old: Option<&Value>, new: &Value) -> Vec<(String, &'static str)> {
+fn violated_rules<T: HasRules>(old: Option<&Value>, new: &Value) -> Vec<(String, &'static str)> {
     match kube_cel::Validator::new().validate(&with_policy_rules::<T>(), new, old) {
         Ok(()) => Vec::new(),
-        Err(errors) => {
-            names::<T>().filter(|(_, cel)| errors.iter().any(|error| error.rule == *cel)).collect()
-        }
+        Err(errors) => rule_ids::<T>()
+            .filter(|(_, cel)| errors.iter().any(|error| error.rule == *cel))
+            .collect(),
     }
 }
 
 /// The API server refuses a CRD whose rules might cost too much; the bounds in the schema keep them
 /// cheap.
 #[test]
-fn no_rule_costs_more_than_the_api_server_allows() {
+fn no_rule_exceeds_the_cel_cost_budget() {
     check_costs::<Cluster>();
     check_costs::<Topic>();
     check_costs::<User>();
@@ -174,8 +179,8 @@ fn no_rule_costs_more_than_the_api_server_allows() {
     check_costs::<ConsumerGroup>();
 }
 
-fn check_costs<T: Declared>() {
-    let schema = kube_cel::compile_schema(&schema::of::<T>()["properties"]["spec"]);
+fn check_costs<T: HasRules>() {
+    let schema = kube_cel::compile_schema(&schema::for_kind::<T>()["properties"]["spec"]);
     assert!(!schema.has_errors(), "{:?}", schema.compilation_errors());
     for rule in T::rules().iter().filter(|rule| !rule.needs_policy()) {
         let warnings = kube_cel::estimate_rule_cost(rule.cel, &schema);

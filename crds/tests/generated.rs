@@ -12,9 +12,9 @@ fn check_file(path: &str, expected: &str) {
         #[expect(clippy::disallowed_methods, reason = "a test that keeps generated files fresh")]
         std::fs::write(&path, expected).expect("the repository is writable");
     }
-    let found = std::fs::read_to_string(&path).unwrap_or_default();
+    let actual = std::fs::read_to_string(&path).unwrap_or_default();
     assert!(
-        found == expected,
+        actual == expected,
         "{} is stale; hint: KLAMM_UPDATE=1 cargo test -p crds --test generated",
         path.display()
     );
@@ -34,7 +34,7 @@ fn without_helm(text: &str) -> String {
 }
 
 #[test]
-fn manifests_are_fresh_and_below_their_limit() {
+fn manifests_are_up_to_date_and_within_the_size_limit() {
     let root = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("..");
     let mut bundle = vec![crds::admission::yaml()];
     check_file("manifests/crds/validation.yaml", &without_helm(&bundle[0]));
@@ -49,8 +49,8 @@ fn manifests_are_fresh_and_below_their_limit() {
         assert!(text.len() < crds::yaml::MAX_BYTES, "{name} has {} bytes", text.len());
         check_file(&format!("manifests/crds/{name}"), &text);
         // A release that goes must not take all Clusters with it.
-        let kept = "metadata:\n  annotations:\n    helm.sh/resource-policy: keep\n";
-        let text = text.replacen("metadata:\n", kept, 1);
+        let keep_policy = "metadata:\n  annotations:\n    helm.sh/resource-policy: keep\n";
+        let text = text.replacen("metadata:\n", keep_policy, 1);
         check_file(&format!("charts/klamm-crds/templates/{name}"), &text);
         bundle.push(text);
     }
@@ -59,27 +59,28 @@ fn manifests_are_fresh_and_below_their_limit() {
 
 /// What protects the kinds goes wherever they go, by Helm or by kubectl.
 #[test]
-fn plain_manifests_have_what_the_chart_has() {
+fn files_listed_in_the_kustomization_exist() {
     let manifests = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../manifests");
-    let listed =
+    let resources =
         std::fs::read_to_string(manifests.join("kustomization.yaml")).expect("it is there");
-    let listed: Vec<&str> = listed.lines().filter_map(|line| line.strip_prefix("  - ")).collect();
-    assert!(listed.len() > 4, "{listed:?}");
-    for file in listed {
+    let resources: Vec<&str> =
+        resources.lines().filter_map(|line| line.strip_prefix("  - ")).collect();
+    assert!(resources.len() > 4, "{resources:?}");
+    for file in resources {
         assert!(manifests.join(file).is_file(), "manifests/{file} is not there");
     }
 }
 
 #[test]
-fn the_reference_is_fresh() {
+fn reference_page_is_up_to_date() {
     check_file("docs/reference/resources.md", &crds::yaml::reference());
 }
 
 #[test]
-fn the_yaml_reads_back_as_the_same_definition() {
+fn crd_yaml_round_trips() {
     for ((name, text), crd) in crds::yaml::yaml().into_iter().zip(crds::yaml::definitions()) {
-        let read: Value = serde_saphyr::from_str(&text).expect("it is YAML");
-        assert_eq!(read, crd, "{name}");
+        let parsed: Value = serde_saphyr::from_str(&text).expect("it is YAML");
+        assert_eq!(parsed, crd, "{name}");
     }
 }
 
@@ -91,12 +92,12 @@ fn every_field_is_described_and_bounded_and_never_null() {
             let mut schema = schema["properties"][part].clone();
             // The derive makes the status as a whole nullable; it is absent until it is written.
             schema.as_object_mut().and_then(|it| it.remove("nullable"));
-            walk(&schema, part);
+            check_schema(&schema, part);
         }
     }
 }
 
-fn walk(schema: &Value, path: &str) {
+fn check_schema(schema: &Value, path: &str) {
     let object = schema.as_object().expect("a schema is an object");
     for key in object.keys() {
         assert!(crds::schema::KEYWORDS.contains(&key.as_str()), "{path} has {key}");
@@ -106,19 +107,19 @@ fn walk(schema: &Value, path: &str) {
         "string" | "" => assert!(has("maxLength") || has("enum"), "{path} is not bounded"),
         "array" => {
             assert!(has("maxItems"), "{path} is not bounded");
-            walk(&object["items"], &format!("{path}[]"));
+            check_schema(&object["items"], &format!("{path}[]"));
         }
         "object" => match (object.get("properties"), object.get("additionalProperties")) {
             (Some(fields), None) => {
                 for (name, field) in fields.as_object().expect("properties is an object") {
                     let path = format!("{path}.{name}");
                     assert!(field.get("description").is_some(), "{path} is not described");
-                    walk(field, &path);
+                    check_schema(field, &path);
                 }
             }
             (None, Some(values)) => {
                 assert!(has("maxProperties"), "{path} is not bounded");
-                walk(values, &format!("{path}{{}}"));
+                check_schema(values, &format!("{path}{{}}"));
             }
             // A part of a pod, which the API server checks when the pod is made.
             (None, None) if has("x-kubernetes-preserve-unknown-fields") => {}
@@ -133,27 +134,27 @@ fn walk(schema: &Value, path: &str) {
 }
 
 #[test]
-fn the_cel_of_owned_settings_names_exactly_those() {
-    let rules = <crds::Cluster as crds::rules::Declared>::rules().iter();
-    let named = rules.filter(|rule| rule.field == ".config").map(|rule| {
+fn cel_rules_list_exactly_the_managed_and_bucket_settings() {
+    let rules = <crds::Cluster as crds::rules::HasRules>::rules().iter();
+    let cel_keys = rules.filter(|rule| rule.field == ".config").map(|rule| {
         let list = rule.cel.split(['[', ']']).nth(1).expect("there is a list");
         list.split('\'').skip(1).step_by(2).collect::<Vec<&str>>()
     });
-    let expected = [&crds::rules::OWNED_SETTINGS[..], &crds::rules::BUCKET_SETTINGS];
-    assert_eq!(named.collect::<Vec<_>>(), expected);
+    let expected = [&crds::rules::MANAGED_SETTINGS[..], &crds::rules::BUCKET_SETTINGS];
+    assert_eq!(cel_keys.collect::<Vec<_>>(), expected);
 }
 
 #[test]
-fn every_sample_is_accepted_and_declares_its_own_resources() {
+fn samples_are_valid_and_declare_distinct_resources() {
     let samples = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../manifests/samples");
-    let mut declared = std::collections::BTreeSet::new();
+    let mut keys = std::collections::BTreeSet::new();
     for entry in std::fs::read_dir(samples).expect("there are samples") {
         let path = entry.expect("the folder can be read").path();
         let text = std::fs::read_to_string(&path).expect("a sample can be read");
         for parsed in crds::parse(&text, &path.display().to_string()) {
             let key = parsed.expect("the sample is valid").key();
-            assert!(declared.insert(key.clone()), "two samples declare {key}");
+            assert!(keys.insert(key.clone()), "two samples declare {key}");
         }
     }
-    assert!(!declared.is_empty());
+    assert!(!keys.is_empty());
 }

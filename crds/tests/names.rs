@@ -31,28 +31,28 @@ const OTHER_TEXT: &[&str] = &[
     "User spec.username",
 ];
 
-fn text_fields(schema: &Value, path: &str, found: &mut BTreeSet<String>) {
+fn text_fields(schema: &Value, path: &str, fields: &mut BTreeSet<String>) {
     if schema["type"] == "string" && schema["enum"].is_null() {
-        found.insert(path.to_owned());
+        fields.insert(path.to_owned());
     }
     if let Some(items) = schema.get("items") {
-        text_fields(items, &format!("{path}{EACH}"), found);
+        text_fields(items, &format!("{path}{EACH}"), fields);
     }
     for (name, field) in schema["properties"].as_object().into_iter().flatten() {
         if name != "clusterRef" {
-            text_fields(field, &format!("{path}.{name}"), found);
+            text_fields(field, &format!("{path}.{name}"), fields);
         }
     }
 }
 
 #[test]
 fn every_text_field_is_classified() {
-    let mut found = BTreeSet::new();
+    let mut fields = BTreeSet::new();
     for crd in crds::yaml::definitions() {
         let kind = crd["spec"]["names"]["kind"].as_str().expect("a kind");
         let spec = &crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"];
         if kind != "Cluster" {
-            text_fields(spec, &format!("{kind} spec"), &mut found);
+            text_fields(spec, &format!("{kind} spec"), &mut fields);
         }
     }
     // The operator's tests compare the entries for `config` with the topic settings.
@@ -60,11 +60,11 @@ fn every_text_field_is_classified() {
     let mut classified: BTreeSet<String> =
         names.map(|it| format!("{} {}", it.kind, it.display_path())).collect();
     classified.extend(OTHER_TEXT.iter().map(ToString::to_string));
-    assert_eq!(found, classified, "add a field that names something to crds::names::FIELDS");
+    assert_eq!(fields, classified, "add a field that names something to crds::names::FIELDS");
 }
 
 #[test]
-fn a_subject_has_the_rights_of_its_topic() {
+fn a_subject_has_the_permissions_of_its_topic() {
     let grant =
         json!({ "name": "shop", "resources": ["shop.*", "orders"], "readTopics": ["prices"] });
     let grant: NamespaceGrant = serde_json::from_value(grant).expect("a grant");

@@ -51,13 +51,13 @@ fn the_minimal_resources_are_accepted() {
 }
 
 #[test]
-fn empty_documents_are_nothing() {
+fn empty_documents_are_ignored() {
     check("", &expect![""]);
     check("---\n# only a comment\n---\n", &expect![""]);
 }
 
 #[test]
-fn an_unknown_field_names_the_nearest_one() {
+fn unknown_field_suggests_the_closest_match() {
     check(
         &topic("  partition: 12\n"),
         &expect![
@@ -79,7 +79,7 @@ fn an_unknown_field_names_the_nearest_one() {
 }
 
 #[test]
-fn a_value_of_the_wrong_type_is_shown_with_its_place() {
+fn wrong_type_is_reported_with_its_location() {
     check(
         &topic("  partitions: twelve\n"),
         &expect![[
@@ -113,7 +113,7 @@ fn a_value_of_the_wrong_type_is_shown_with_its_place() {
 }
 
 #[test]
-fn a_value_out_of_bounds_says_the_bounds() {
+fn out_of_range_value_reports_the_valid_range() {
     check(
         &topic("  partitions: 0\n"),
         &expect!["orders.yaml:8:3: Topic orders: spec.partitions: must be 1 to 100000: 0"],
@@ -149,7 +149,7 @@ fn a_value_out_of_bounds_says_the_bounds() {
 }
 
 #[test]
-fn a_broken_rule_is_shown_with_its_place() {
+fn rule_violation_is_reported_with_its_location() {
     check(
         &topic("  retention:\n    time: 7d\n  config:\n    retention.ms: \"1\"\n"),
         &expect![[
@@ -165,7 +165,7 @@ fn a_broken_rule_is_shown_with_its_place() {
 }
 
 #[test]
-fn each_mistake_of_a_file_is_shown_and_the_rest_is_read() {
+fn all_errors_are_reported_and_valid_documents_still_parse() {
     let text = format!("{MINIMAL}---\n{}", topic("  partitions: 0\n  replica: 1\n"));
     check(
         &text,
@@ -179,7 +179,7 @@ fn each_mistake_of_a_file_is_shown_and_the_rest_is_read() {
 }
 
 #[test]
-fn kinds_and_versions_are_known_or_explained() {
+fn missing_or_unknown_kind_and_api_version_get_hints() {
     check(
         "kind: Topic\n",
         &expect!["orders.yaml:1:1: apiVersion: is required; hint: apiVersion: klamm.io/v1alpha1"],
@@ -227,27 +227,27 @@ fn kinds_and_versions_are_known_or_explained() {
 }
 
 #[test]
-fn metadata_is_checked_as_the_api_server_does() {
-    let named = |metadata: &str| {
+fn metadata_is_validated_as_by_the_api_server() {
+    let with_metadata = |metadata: &str| {
         format!(
             "apiVersion: klamm.io/v1alpha1\nkind: ConsumerGroup\nmetadata: {metadata}\nspec: \
              {{clusterRef: {{name: demo}}}}\n"
         )
     };
     check(
-        &named("{name: Order_Service}"),
+        &with_metadata("{name: Order_Service}"),
         &expect![[
             r#"orders.yaml:3:12: ConsumerGroup Order_Service: metadata.name: is not valid: "Order_Service"; hint: use at most 253 lower-case letters, digits, - and .; for other topic or group names, set spec.topicName or spec.groupId"#
         ]],
     );
     check(
-        &named("{nam: orders}"),
+        &with_metadata("{nam: orders}"),
         &expect![[r#"
             orders.yaml:3:12: metadata.nam: unknown field; hint: did you mean name?
             orders.yaml:3:1: metadata.name: is required"#]],
     );
     check(
-        &named("{name: orders, namespace: a.b}"),
+        &with_metadata("{name: orders, namespace: a.b}"),
         &expect![[
             r#"orders.yaml:3:26: ConsumerGroup orders: metadata.namespace: is not valid: "a.b"; hint: lower-case letters, digits and -, at most 63"#
         ]],
@@ -255,7 +255,7 @@ fn metadata_is_checked_as_the_api_server_does() {
 }
 
 #[test]
-fn what_is_not_yaml_is_one_error_with_its_place() {
+fn invalid_yaml_yields_one_error_with_its_location() {
     check(
         "kind: [Topic\nmetadata: {}\n",
         &expect!["orders.yaml:2:9: not YAML: illegal placement of ':' indicator"],
@@ -284,7 +284,7 @@ fn defaults_are_filled_in_and_a_status_in_a_file_is_dropped() {
 }
 
 #[test]
-fn what_a_cluster_says_of_its_bucket_becomes_settings() {
+fn tiered_storage_and_bootstrap_map_to_broker_settings() {
     let settings = |from_bucket: &str| {
         let text = format!(
             "apiVersion: klamm.io/v1alpha1\nkind: Cluster\nmetadata: {{name: demo}}\nspec:\n  \
@@ -298,16 +298,16 @@ fn what_a_cluster_says_of_its_bucket_becomes_settings() {
         let settings = cluster.spec.bucket_settings().into_iter();
         settings.map(|(key, value)| format!("{key}={value}")).collect::<Vec<_>>()
     };
-    let copy = [
+    let read_only = [
         "klamm.remote.storage.enable=false",
         "klamm.tier.bucket=s3://orders",
         "klamm.tier.path.style=true",
         "klamm.tier.region=eu-central-1",
         "klamm.tier.restore=read-only",
     ];
-    assert_eq!(settings("mode: ReadOnly"), copy);
-    let heir = ["klamm.tier.restore=true", "klamm.tier.takeover=AAAAAAAAAAAAAAAAAAAAAg"];
-    assert_eq!(settings("takeover: AAAAAAAAAAAAAAAAAAAAAg")[4..], heir);
+    assert_eq!(settings("mode: ReadOnly"), read_only);
+    let takeover = ["klamm.tier.restore=true", "klamm.tier.takeover=AAAAAAAAAAAAAAAAAAAAAg"];
+    assert_eq!(settings("takeover: AAAAAAAAAAAAAAAAAAAAAg")[4..], takeover);
 }
 
 fn json_topic(name: &str, partitions: i32) -> String {
@@ -319,7 +319,7 @@ fn json_topic(name: &str, partitions: i32) -> String {
 }
 
 #[test]
-fn lists_and_json_lines_are_read_as_kubectl_reads_them() {
+fn lists_and_json_lines_parse_as_in_kubectl() {
     let (a, b) = (json_topic("a", 1), json_topic("b", 0));
     for (text, line) in [
         (format!("{a}\n\n{b}\n"), 3),
@@ -339,7 +339,7 @@ fn lists_and_json_lines_are_read_as_kubectl_reads_them() {
 }
 
 #[test]
-fn many_documents_are_read_and_the_limit_is_stated() {
+fn many_documents_parse_and_exceeding_the_limit_is_reported() {
     let text = format!("---\n{}\n", json_topic("a", 1)).repeat(1_100);
     assert_eq!(crds::parse(&text, "file").iter().flatten().count(), 1_100);
     let error = crds::parse(&"---\na: 1\n".repeat(20_001), "file").remove(0).unwrap_err();
@@ -347,7 +347,7 @@ fn many_documents_are_read_and_the_limit_is_stated() {
 }
 
 #[test]
-fn numbers_and_booleans_become_the_text_that_brokers_read() {
+fn numeric_and_boolean_config_values_become_strings() {
     let text = "apiVersion: klamm.io/v1alpha1\nkind: Topic\nmetadata: {name: a}\nspec: \
                 {clusterRef: {name: demo}, config: {a: 6.048e+08, b: 0.5, c: false, d: -1, e: 9223372036854775807}}";
     let Ok(crds::Resource::Topic(topic)) = crds::parse(text, "test").remove(0) else {

@@ -12,7 +12,7 @@ use anyhow::{Context, Result, bail, ensure};
 ///
 /// # Errors
 /// When neither `KLAMM_CACHE` nor `HOME` is set.
-pub fn folder() -> Result<PathBuf> {
+pub fn dir() -> Result<PathBuf> {
     if let Some(cache) = std::env::var_os("KLAMM_CACHE") {
         return Ok(cache.into());
     }
@@ -26,9 +26,9 @@ pub fn folder() -> Result<PathBuf> {
 /// # Errors
 /// When the cache cannot be written to.
 pub fn lock() -> Result<File> {
-    let folder = folder()?;
-    fs::create_dir_all(&folder)?;
-    let path = folder.join("lock");
+    let dir = dir()?;
+    fs::create_dir_all(&dir)?;
+    let path = dir.join("lock");
     let file = File::create(&path).with_context(|| format!("creating {}", path.display()))?;
     file.lock().with_context(|| format!("locking {}", path.display()))?;
     Ok(file)
@@ -39,7 +39,7 @@ pub fn lock() -> Result<File> {
 ///
 /// # Errors
 /// When files cannot be copied, or `build` fails.
-pub fn built(
+pub fn build_cached(
     name: &str,
     source: &Path,
     build: impl FnOnce(&Path) -> Result<()>,
@@ -55,16 +55,16 @@ pub fn built(
         hasher.write(file.file_name().context("a file has a name")?.as_encoded_bytes());
         hasher.write(&fs::read(file)?);
     }
-    let base = folder()?.join("e2e");
-    let done = base.join(format!("{name}-{:016x}", hasher.finish()));
-    if done.exists() {
-        return Ok(done);
+    let base = dir()?.join("e2e");
+    let target = base.join(format!("{name}-{:016x}", hasher.finish()));
+    if target.exists() {
+        return Ok(target);
     }
     let _lock = lock()?;
-    if done.exists() {
-        return Ok(done);
+    if target.exists() {
+        return Ok(target);
     }
-    println!("building {name} into {}", done.display());
+    println!("building {name} into {}", target.display());
     // Beside its final place, then renamed: an interrupted build is never taken for a whole one. Some
     // builds write down where they are, so the final name is what a link points to.
     let scratch = base.join(format!("{name}-{:016x}.{}", hasher.finish(), std::process::id()));
@@ -73,9 +73,9 @@ pub fn built(
         fs::copy(file, scratch.join(file.file_name().context("a file has a name")?))?;
     }
     build(&scratch)?;
-    std::os::unix::fs::symlink(&scratch, &done)
-        .with_context(|| format!("linking {}", done.display()))?;
-    Ok(done)
+    std::os::unix::fs::symlink(&scratch, &target)
+        .with_context(|| format!("linking {}", target.display()))?;
+    Ok(target)
 }
 
 /// Runs a command to its end; its output is shown only if it failed.
@@ -84,20 +84,20 @@ pub fn built(
 /// When it cannot be started, or fails.
 pub fn run(command: &mut Command) -> Result<String> {
     let output = command.output().with_context(|| format!("running {command:?}"))?;
-    let said = String::from_utf8_lossy(&output.stdout).into_owned();
-    let complained = String::from_utf8_lossy(&output.stderr);
-    ensure!(output.status.success(), "{command:?}: {}\n{said}{complained}", output.status);
-    Ok(said)
+    let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    ensure!(output.status.success(), "{command:?}: {}\n{stdout}{stderr}", output.status);
+    Ok(stdout)
 }
 
 /// The tools that are missing on this machine.
-pub fn missing<'a>(tools: &[&'a str]) -> Vec<&'a str> {
+pub fn missing_tools<'a>(tools: &[&'a str]) -> Vec<&'a str> {
     let paths = std::env::var_os("PATH").unwrap_or_default();
-    let folders: Vec<PathBuf> = std::env::split_paths(&paths).collect();
+    let dirs: Vec<PathBuf> = std::env::split_paths(&paths).collect();
     let is_missing = |tool: &&str| match *tool {
         // Debian installs Python without support for virtual environments.
         "python3" => run(Command::new(tool).args(["-c", "import ensurepip"])).is_err(),
-        _ => !folders.iter().any(|folder| folder.join(tool).is_file()),
+        _ => !dirs.iter().any(|dir| dir.join(tool).is_file()),
     };
     tools.iter().copied().filter(is_missing).collect()
 }
@@ -107,7 +107,7 @@ pub fn missing<'a>(tools: &[&'a str]) -> Vec<&'a str> {
 /// # Errors
 /// With `CI=true`: a check that did not run proves nothing.
 pub fn is_skipped(suite: &str, tools: &[&str]) -> Result<bool> {
-    let missing = missing(tools);
+    let missing = missing_tools(tools);
     match missing.is_empty() {
         true => Ok(false),
         false => skip(suite, &format!("{} missing", missing.join(", "))),
@@ -142,27 +142,27 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_two_tests_want_at_once_is_built_once() {
+    fn concurrent_requests_build_only_once() {
         let source = tempfile::tempdir().unwrap();
         fs::write(source.path().join("recipe"), "bread").unwrap();
         let name = format!("bread-{}", std::process::id());
-        let (begin, builds) = (Barrier::new(2), AtomicUsize::new(0));
-        let bake = |folder: &Path| {
+        let (barrier, builds) = (Barrier::new(2), AtomicUsize::new(0));
+        let build = |dir: &Path| {
             builds.fetch_add(1, Ordering::Relaxed);
             // As Maven does: an error if another one was here.
-            Ok(fs::create_dir(folder.join("oven"))?)
+            Ok(fs::create_dir(dir.join("oven"))?)
         };
-        let want = || {
-            begin.wait();
-            built(&name, source.path(), bake).unwrap()
+        let request_build = || {
+            barrier.wait();
+            build_cached(&name, source.path(), build).unwrap()
         };
-        let (one, other) = thread::scope(|scope| {
-            let other = scope.spawn(want);
-            (want(), other.join().unwrap())
+        let (first, second) = thread::scope(|scope| {
+            let second = scope.spawn(request_build);
+            (request_build(), second.join().unwrap())
         });
-        let scratch = fs::read_link(&one).unwrap();
-        fs::remove_file(&one).unwrap();
+        let scratch = fs::read_link(&first).unwrap();
+        fs::remove_file(&first).unwrap();
         fs::remove_dir_all(scratch).unwrap();
-        assert_eq!((one, builds.into_inner()), (other, 1));
+        assert_eq!((first, builds.into_inner()), (second, 1));
     }
 }

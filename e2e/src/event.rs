@@ -25,7 +25,8 @@ pub enum Event {
         error: String,
     },
     /// All partitions that this member has now.
-    Owns {
+    #[serde(rename = "owns")]
+    Assigned {
         /// Their indexes.
         partitions: Vec<i32>,
     },
@@ -35,7 +36,7 @@ pub enum Event {
         partitions: Vec<i32>,
     },
     /// A record was read.
-    Record(Read),
+    Record(ConsumedRecord),
     /// The brokers acknowledged that this group is to go on there, if the client tells.
     Committed {
         /// In which partition.
@@ -72,7 +73,7 @@ pub enum Event {
 
 /// A record as a client gave it to its program.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
-pub struct Read {
+pub struct ConsumedRecord {
     /// The partition it came from.
     pub partition: i32,
     /// Its offset there.

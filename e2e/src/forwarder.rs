@@ -14,10 +14,10 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result};
 
 /// How long a target may take to accept a connection.
-const PATIENCE: Duration = Duration::from_secs(2);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// How many pieces may be on their way in one direction; beyond it, nothing more is read.
-const PIECES_MAX: usize = 256;
-const PIECE_BYTES: usize = 64 << 10;
+const CHUNKS_MAX: usize = 256;
+const CHUNK_BYTES: usize = 64 << 10;
 
 /// Forwards until the input ends.
 ///
@@ -48,29 +48,31 @@ pub fn forward_all(listener: TcpListener, target: SocketAddr, delay: Arc<AtomicU
 /// Both ways, until one of them ends.
 pub(crate) fn forward(client: &TcpStream, target: SocketAddr, delay: &Arc<AtomicU64>) {
     // Whoever cannot be reached is as good as one that closes at once.
-    let Ok(server) = TcpStream::connect_timeout(&target, PATIENCE) else { return };
-    let ends = || Some((client.try_clone().ok()?, server.try_clone().ok()?));
-    let (Some((from, to)), Some((back_to, back_from))) = (ends(), ends()) else { return };
+    let Ok(server) = TcpStream::connect_timeout(&target, CONNECT_TIMEOUT) else { return };
+    let clone_streams = || Some((client.try_clone().ok()?, server.try_clone().ok()?));
+    let (Some((from, to)), Some((back_to, back_from))) = (clone_streams(), clone_streams()) else {
+        return;
+    };
     let _ = (client.set_nodelay(true), server.set_nodelay(true));
-    let other = Arc::clone(delay);
-    let there = thread::spawn(move || carry(from, to, &other));
-    carry(back_from, back_to, delay);
-    let _ = there.join();
+    let upstream_delay = Arc::clone(delay);
+    let upstream = thread::spawn(move || copy_delayed(from, to, &upstream_delay));
+    copy_delayed(back_from, back_to, delay);
+    let _ = upstream.join();
 }
 
-fn carry(mut from: TcpStream, mut to: TcpStream, delay: &AtomicU64) {
-    let (sender, pieces) = mpsc::sync_channel::<(Instant, Vec<u8>)>(PIECES_MAX);
+fn copy_delayed(mut from: TcpStream, mut to: TcpStream, delay: &AtomicU64) {
+    let (sender, chunks) = mpsc::sync_channel::<(Instant, Vec<u8>)>(CHUNKS_MAX);
     let writer = thread::spawn(move || {
-        for (due, piece) in pieces {
+        for (due, chunk) in chunks {
             thread::sleep(due.saturating_duration_since(Instant::now()));
-            if to.write_all(&piece).is_err() {
+            if to.write_all(&chunk).is_err() {
                 break;
             }
         }
         // It may have ended already.
         let _ = to.shutdown(Shutdown::Both);
     });
-    let mut buffer = vec![0; PIECE_BYTES];
+    let mut buffer = vec![0; CHUNK_BYTES];
     while let Ok(read @ 1..) = from.read(&mut buffer) {
         let due = Instant::now() + Duration::from_millis(delay.load(Ordering::Relaxed));
         if sender.send((due, buffer[..read].to_vec())).is_err() {

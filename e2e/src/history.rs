@@ -10,7 +10,7 @@ use anyhow::Result;
 use serde::Deserialize;
 
 use crate::library::go;
-use crate::process::{Process, around};
+use crate::process::{Process, wrap_command};
 
 /// What it needs to be built.
 pub const TOOLS: &[&str] = &["go"];
@@ -22,7 +22,7 @@ pub const SETTINGS: &str = "franz-go, acks=all, idempotent, uncompressed, no lin
 /// A line of the program. Moments are microseconds since 1970.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(tag = "event", rename_all = "lowercase")]
-pub enum Said {
+pub enum HistoryEvent {
     /// A record was acknowledged.
     Acked {
         /// When.
@@ -35,7 +35,8 @@ pub enum Said {
         offset: i64,
         /// How long after the client was given it, in microseconds, if that is told.
         #[serde(default)]
-        waited: u32,
+        #[serde(rename = "waited")]
+        latency_us: u32,
     },
     /// The client gave up on a record: it may be there or not.
     Failed {
@@ -139,17 +140,17 @@ impl Value {
 
 /// How a producer sends.
 #[derive(Clone, Copy, Debug)]
-pub struct Sending {
+pub struct ProducerOptions {
     /// Its number, in every value.
     pub producer: u8,
     /// Records per second, over all partitions.
     pub rate: u32,
     /// Whether it waits for all in sync, and is idempotent; else for the leader alone.
-    pub is_safe: bool,
+    pub acks_all: bool,
 }
 
 /// The program, built.
-pub struct Historian {
+pub struct HistoryClient {
     program: PathBuf,
     brokers: String,
     topic: String,
@@ -158,7 +159,7 @@ pub struct Historian {
     prefix: Vec<OsString>,
 }
 
-impl Historian {
+impl HistoryClient {
     /// Builds it, or finds the one that was built from the same files.
     ///
     /// # Errors
@@ -178,7 +179,7 @@ impl Historian {
 
     /// The same, run by `prefix`: where pods are reached, for one.
     #[must_use]
-    pub fn within(mut self, prefix: &[OsString]) -> Self {
+    pub fn with_prefix(mut self, prefix: &[OsString]) -> Self {
         self.prefix = prefix.to_vec();
         self
     }
@@ -192,24 +193,24 @@ impl Historian {
     ///
     /// # Errors
     /// When it cannot be started.
-    pub fn send(&self, sending: Sending) -> Result<Process<Said>> {
-        let Sending { producer, rate, is_safe } = sending;
-        let acks = if is_safe { "all" } else { "1" };
+    pub fn start_producer(&self, options: ProducerOptions) -> Result<Process<HistoryEvent>> {
+        let ProducerOptions { producer, rate, acks_all } = options;
+        let acks = if acks_all { "all" } else { "1" };
         let partitions = self.partitions.to_string();
-        let rest = [&partitions, &producer.to_string(), &rate.to_string(), acks];
-        self.start(&format!("producer {producer}"), "send", &rest)
+        let extra_args = [&partitions, &producer.to_string(), &rate.to_string(), acks];
+        self.start(&format!("producer {producer}"), "send", &extra_args)
     }
 
     /// Starts a producer of records that must be refused for their size, which ends when its input is closed.
     ///
     /// # Errors
     /// When it cannot be started.
-    pub fn send_too_large(&self, producer: u8) -> Result<Process<Said>> {
-        let rest = [self.partitions.to_string(), producer.to_string()];
+    pub fn start_oversized_producer(&self, producer: u8) -> Result<Process<HistoryEvent>> {
+        let extra_args = [self.partitions.to_string(), producer.to_string()];
         self.start(
             &format!("producer {producer}"),
             "send-too-large",
-            &rest.each_ref().map(String::as_str),
+            &extra_args.each_ref().map(String::as_str),
         )
     }
 
@@ -218,7 +219,7 @@ impl Historian {
     ///
     /// # Errors
     /// When it cannot be started.
-    pub fn send_to_each(&self) -> Result<Process<Said>> {
+    pub fn start_round_producer(&self) -> Result<Process<HistoryEvent>> {
         self.start("producer", "each", &[&self.partitions.to_string()])
     }
 
@@ -227,16 +228,16 @@ impl Historian {
     ///
     /// # Errors
     /// When it cannot be started.
-    pub fn update(&self, value_bytes: usize) -> Result<Process<Said>> {
-        let rest = [self.partitions.to_string(), value_bytes.to_string()];
-        self.start("writer", "update", &rest.each_ref().map(String::as_str))
+    pub fn start_updater(&self, value_bytes: usize) -> Result<Process<HistoryEvent>> {
+        let extra_args = [self.partitions.to_string(), value_bytes.to_string()];
+        self.start("writer", "update", &extra_args.each_ref().map(String::as_str))
     }
 
     /// Starts a reader of all partitions, from their beginning on, which ends when its input is closed.
     ///
     /// # Errors
     /// When it cannot be started.
-    pub fn read(&self) -> Result<Process<Said>> {
+    pub fn start_reader(&self) -> Result<Process<HistoryEvent>> {
         self.start("reader", "read", &[&self.partitions.to_string()])
     }
 
@@ -244,7 +245,7 @@ impl Historian {
     ///
     /// # Errors
     /// When it cannot be started.
-    pub fn read_to_end(&self) -> Result<Process<Said>> {
+    pub fn start_final_reader(&self) -> Result<Process<HistoryEvent>> {
         self.start("last reader", "read-to-end", &[&self.partitions.to_string()])
     }
 
@@ -252,29 +253,29 @@ impl Historian {
     ///
     /// # Errors
     /// When it cannot be started.
-    pub fn join(&self, group: &str, member: usize) -> Result<Process<Said>> {
+    pub fn start_member(&self, group: &str, member: usize) -> Result<Process<HistoryEvent>> {
         self.start(&format!("{group} {member}"), "group", &[group])
     }
 
-    fn start(&self, name: &str, verb: &str, rest: &[&str]) -> Result<Process<Said>> {
+    fn start(&self, name: &str, mode: &str, extra_args: &[&str]) -> Result<Process<HistoryEvent>> {
         let mut command = Command::new(&self.program);
-        command.args([verb, &self.brokers, &self.topic]).args(rest);
+        command.args([mode, &self.brokers, &self.topic]).args(extra_args);
         if !self.prefix.is_empty() {
-            command = around(&self.prefix, &command);
+            command = wrap_command(&self.prefix, &command);
         }
         Process::start(name, &mut command, |line| serde_json::from_str(line).ok())
     }
 }
 
 /// Microseconds since 1970, as the program counts them.
-pub fn now() -> i64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    i64::try_from(since.as_micros()).unwrap_or(i64::MAX)
+pub fn now_us() -> i64 {
+    let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    i64::try_from(since_epoch.as_micros()).unwrap_or(i64::MAX)
 }
 
 /// The same in milliseconds, as records have it.
 pub fn now_ms() -> i64 {
-    now() / 1000
+    now_us() / 1000
 }
 
 #[cfg(test)]
@@ -282,16 +283,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_value_tells_who_where_and_which() {
+    fn value_encodes_producer_partition_and_number() {
         let value = Value::new(200, 11, 123_456_789);
         assert_eq!((value.producer(), value.partition(), value.number()), (200, 11, 123_456_789));
     }
 
     #[test]
-    fn a_line_is_understood() {
+    fn event_line_is_parsed() {
         let line = r#"{"at":5,"event":"read","partition":2,"records":[[7,18446744073709551615]]}"#;
-        let said: Said = serde_json::from_str(line).unwrap();
+        let event: HistoryEvent = serde_json::from_str(line).unwrap();
         let records = vec![(7, Value(u64::MAX))];
-        assert_eq!(said, Said::Read { at: 5, partition: 2, records });
+        assert_eq!(event, HistoryEvent::Read { at: 5, partition: 2, records });
     }
 }

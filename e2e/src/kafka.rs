@@ -74,11 +74,11 @@ impl Kafka {
     }
 
     fn fetch() -> anyhow::Result<Self> {
-        for tool in ["java", "mvn"] {
-            let found = Command::new(tool).arg("-version").output();
-            ensure!(found.is_ok_and(|out| out.status.success()), "there is no `{tool}`");
+        for program in ["java", "mvn"] {
+            let output = Command::new(program).arg("-version").output();
+            ensure!(output.is_ok_and(|out| out.status.success()), "there is no `{program}`");
         }
-        let home = cache::folder()?.join(format!("kafka-{KAFKA_VERSION}"));
+        let home = cache::dir()?.join(format!("kafka-{KAFKA_VERSION}"));
         let complete = home.join("lib.complete");
         let _lock = (!complete.exists()).then(cache::lock).transpose()?;
         if !complete.exists() {
@@ -109,15 +109,15 @@ impl Kafka {
     ///
     /// # Errors
     /// When it cannot be started.
-    pub fn tool(&self, class: &str, arguments: &[&str]) -> anyhow::Result<String> {
-        self.tool_with_input(class, arguments, "")
+    pub fn run_tool(&self, class: &str, arguments: &[&str]) -> anyhow::Result<String> {
+        self.run_tool_with_input(class, arguments, "")
     }
 
     /// As [`Kafka::tool`], with `input` on its standard input.
     ///
     /// # Errors
     /// When it cannot be started or fed.
-    pub fn tool_with_input(
+    pub fn run_tool_with_input(
         &self,
         class: &str,
         arguments: &[&str],
@@ -138,14 +138,14 @@ impl Kafka {
         &self,
         class: &str,
         bootstrap: &str,
-        words: &str,
+        command_line: &str,
         expected: &str,
     ) -> anyhow::Result<()> {
         let arguments: Vec<_> =
-            ["--bootstrap-server", bootstrap].into_iter().chain(words.split(' ')).collect();
-        let output = self.tool(class, &arguments)?;
-        let is_there = output.split_whitespace().collect::<Vec<_>>().join(" ").contains(expected);
-        anyhow::ensure!(is_there, "{class} {words}: expected {expected:?} in:\n{output}");
+            ["--bootstrap-server", bootstrap].into_iter().chain(command_line.split(' ')).collect();
+        let output = self.run_tool(class, &arguments)?;
+        let is_found = output.split_whitespace().collect::<Vec<_>>().join(" ").contains(expected);
+        anyhow::ensure!(is_found, "{class} {command_line}: expected {expected:?} in:\n{output}");
         Ok(())
     }
 
@@ -160,14 +160,14 @@ impl Kafka {
     /// # Errors
     /// When the folder cannot be written or formatted.
     pub fn prepare(&self, base: &Path, extra: &str) -> anyhow::Result<(PathBuf, SocketAddr)> {
-        let free = || free_port().map(|port| SocketAddr::from(([127, 0, 0, 1], port)));
-        let (address, control) = (free()?, free()?);
+        let free_address = || free_port().map(|port| SocketAddr::from(([127, 0, 0, 1], port)));
+        let (address, controller) = (free_address()?, free_address()?);
         let data = base.join("data");
         let config = base.join("server.properties");
         let text = format!(
             "process.roles=broker,controller\nnode.id=1\n\
-             controller.quorum.voters=1@{control}\n\
-             listeners=PLAINTEXT://{address},CONTROLLER://{control}\n\
+             controller.quorum.voters=1@{controller}\n\
+             listeners=PLAINTEXT://{address},CONTROLLER://{controller}\n\
              advertised.listeners=PLAINTEXT://{address}\n\
              controller.listener.names=CONTROLLER\n\
              listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT\n\
@@ -186,8 +186,8 @@ impl Kafka {
         if !data.join("meta.properties").exists() {
             let id = "MkU3OEVBNTcwNTJENDM2Qg";
             let arguments = ["format", "-t", id, "-c", file];
-            let said = self.tool("kafka.tools.StorageTool", &arguments)?;
-            ensure!(data.join("meta.properties").exists(), "format: {said}");
+            let output = self.run_tool("kafka.tools.StorageTool", &arguments)?;
+            ensure!(data.join("meta.properties").exists(), "format: {output}");
         }
         Ok((config, address))
     }
@@ -228,8 +228,8 @@ impl KafkaBroker {
     /// # Errors
     /// When the signal cannot be sent.
     pub fn stop(mut self) -> anyhow::Result<()> {
-        let sent = Command::new("kill").arg(self.child.id().to_string()).status()?;
-        ensure!(sent.success(), "cannot signal kafka");
+        let status = Command::new("kill").arg(self.child.id().to_string()).status()?;
+        ensure!(status.success(), "cannot signal kafka");
         self.child.wait()?;
         Ok(())
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use serde::Deserialize;
 
-use crate::event::{Event, Read};
+use crate::event::{ConsumedRecord, Event};
 
 #[derive(Deserialize)]
 struct Envelope {
@@ -21,7 +21,7 @@ struct Envelope {
 /// Reads a line of either stream; `None` if it says nothing that matters here.
 pub fn parse(line: &str) -> Option<Event> {
     if line.starts_with('{') {
-        return record(line);
+        return parse_record(line);
     }
     if let Some(rest) = line.strip_prefix("% Message delivered to partition ") {
         let (partition, rest) = rest.split_once(" (offset ")?;
@@ -33,28 +33,28 @@ pub fn parse(line: &str) -> Option<Event> {
         return Some(Event::Failed { n: None, error: line.to_owned() });
     }
     if let Some((_, partitions)) = line.split_once("): assigned: ") {
-        return Some(Event::Owns { partitions: indexes(partitions) });
+        return Some(Event::Assigned { partitions: parse_partitions(partitions) });
     }
     // With kcat's assignors a revocation takes everything.
-    line.contains("): revoked: ").then(|| Event::Owns { partitions: Vec::new() })
+    line.contains("): revoked: ").then(|| Event::Assigned { partitions: Vec::new() })
 }
 
-fn record(line: &str) -> Option<Event> {
-    let found: Envelope = serde_json::from_str(line).ok()?;
+fn parse_record(line: &str) -> Option<Event> {
+    let envelope: Envelope = serde_json::from_str(line).ok()?;
     let headers: BTreeMap<String, String> =
-        found.headers.chunks_exact(2).map(|pair| (pair[0].clone(), pair[1].clone())).collect();
-    Some(Event::Record(Read {
-        partition: found.partition,
-        offset: found.offset,
-        key: found.key,
-        value: found.payload,
+        envelope.headers.chunks_exact(2).map(|pair| (pair[0].clone(), pair[1].clone())).collect();
+    Some(Event::Record(ConsumedRecord {
+        partition: envelope.partition,
+        offset: envelope.offset,
+        key: envelope.key,
+        value: envelope.payload,
         headers,
-        timestamp: found.ts,
+        timestamp: envelope.ts,
     }))
 }
 
 /// The indexes in `orders [0], orders [1]`.
-fn indexes(text: &str) -> Vec<i32> {
+fn parse_partitions(text: &str) -> Vec<i32> {
     text.split('[').skip(1).filter_map(|part| part.split(']').next()?.parse().ok()).collect()
 }
 
@@ -63,19 +63,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_assignment_names_its_partitions() {
+    fn assignment_line_yields_partitions() {
         let line = "% Group g rebalanced (memberid rdkafka-1): assigned: t1 [0], t1 [11]";
-        assert_eq!(parse(line), Some(Event::Owns { partitions: vec![0, 11] }));
+        assert_eq!(parse(line), Some(Event::Assigned { partitions: vec![0, 11] }));
     }
 
     #[test]
-    fn a_delivery_names_its_place() {
+    fn delivery_line_yields_partition_and_offset() {
         let line = "% Message delivered to partition 3 (offset 42) on broker 1";
         assert_eq!(parse(line), Some(Event::Acked { n: None, partition: 3, offset: 42 }));
     }
 
     #[test]
-    fn headers_come_in_pairs() {
+    fn headers_are_parsed_in_pairs() {
         let line = r#"{"topic":"t","partition":1,"offset":6,"tstype":"create","ts":17,"broker":1,"headers":["a","b"],"key":null,"payload":"x"}"#;
         let Some(Event::Record(read)) = parse(line) else { unreachable!("it is a record") };
         assert_eq!(read.headers["a"], "b");

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 
-use crate::process::{Process, until};
+use crate::process::{Process, wait_until};
 
 /// How long a server may take to become ready on a busy machine.
 const READY_TIMEOUT: Duration = Duration::from_secs(120);
@@ -41,10 +41,10 @@ pub fn broker<S: AsRef<OsStr>>(
 /// It exits, or does not become ready. The error includes its last output.
 pub fn start(name: &str, command: &mut Command, is_ready: impl Fn() -> bool) -> Result<Process> {
     let mut process = Process::start(name, command, |_| None)?;
-    let ready = until(&format!("the {name} is ready"), READY_TIMEOUT, || {
+    let ready = wait_until(&format!("the {name} is ready"), READY_TIMEOUT, || {
         ensure!(process.is_running()?, "the {name} exited");
         Ok(is_ready().then_some(()))
     });
-    ready.with_context(|| process.notes())?;
+    ready.with_context(|| process.recent_output())?;
     Ok(process)
 }

@@ -37,15 +37,15 @@
     reason = "real processes run in real time, beside real files"
 )]
 
-pub mod ask;
+pub mod broker_killer;
 pub mod cache;
+pub mod checks;
 pub mod cluster;
 pub mod event;
 pub mod failover;
 pub mod forwarder;
 pub mod frames;
 pub mod history;
-pub mod judge;
 pub mod kafka;
 pub mod kcat;
 pub mod kube;
@@ -56,15 +56,15 @@ pub mod monitoring;
 pub mod nemesis;
 pub mod network;
 pub mod order;
+pub mod order_scenario;
 pub mod power;
 pub mod process;
-pub mod reaper;
 pub mod report;
+pub mod requests;
 #[path = "../../crates/sim/src/results.rs"]
 pub mod results;
-pub mod room;
 pub mod s3;
+pub mod sandbox;
 pub mod security;
 pub mod server;
-pub mod story;
 pub mod volume;

@@ -17,7 +17,7 @@ use crate::order::Order;
 use crate::process::{Parse, Process};
 
 /// The version of kcat that the story is told with; it is installed, not fetched.
-const KCAT: &str = "Version 1.7.1";
+const KCAT_VERSION: &str = "Version 1.7.1";
 /// kafka-go's own, by default.
 const JOIN_GROUP_BACKOFF: Duration = Duration::from_secs(5);
 /// kafkajs's own, by default: 5 retries, after 300 ms, 600 ms, and so on.
@@ -100,7 +100,7 @@ impl Library {
     }
 
     /// Why it may send and read again what it did before, when a broker goes; nothing where it does not.
-    pub fn repeats(self) -> Option<&'static str> {
+    pub fn duplicates_reason(self) -> Option<&'static str> {
         match self {
             Self::KafkaGo => Some("kafka-go sends again without idempotence, and joins anew"),
             Self::Node => Some("kafkajs sends again without idempotence, and joins anew"),
@@ -110,7 +110,7 @@ impl Library {
 
     /// How much longer than others it needs to go on when a broker goes, by its own constants, with members whose session
     /// is so many milliseconds.
-    pub fn pause(self, session_ms: u64) -> Duration {
+    pub fn failover_delay(self, session_ms: u64) -> Duration {
         match self {
             // Where it asks before there is a new coordinator, it cannot leave, forgets who it was, and comes back after its
             // JoinGroupBackoff; the group waits until the session of the forgotten one ends (segmentio/kafka-go#1215).
@@ -124,7 +124,7 @@ impl Library {
 
     /// How long it may take to find its coordinator again once all brokers are there, if it does not tell and leaves a
     /// group but once.
-    pub fn silence(self) -> Duration {
+    pub fn coordinator_discovery_time(self) -> Duration {
         match self {
             // A refused heartbeat tells it, and it asks once a second.
             Self::Java | Self::Kcat => Duration::from_secs(3),
@@ -143,13 +143,16 @@ impl Library {
     pub fn build(self) -> Result<Program> {
         let source = self.source();
         let command = match self {
-            Self::KafkaGo | Self::FranzGo => vec![text(&go(self.name(), &source)?)?],
+            Self::KafkaGo | Self::FranzGo => vec![path_string(&go(self.name(), &source)?)?],
             Self::Java => java(&source)?,
             Self::Python => python(&source, "orders.py")?,
             Self::Node => node(&source)?,
             Self::Kcat => {
-                let said = cache::run(Command::new("kcat").arg("-V"))?;
-                ensure!(said.contains(KCAT), "another kcat than {KCAT}: {said}");
+                let output = cache::run(Command::new("kcat").arg("-V"))?;
+                ensure!(
+                    output.contains(KCAT_VERSION),
+                    "another kcat than {KCAT_VERSION}: {output}"
+                );
                 vec!["kcat".to_owned()]
             }
         };
@@ -165,23 +168,23 @@ impl Library {
         let source = self.source();
         let sibling = |mut command: Vec<String>, name: &str| {
             let main = command.last_mut().context("the command is empty")?;
-            *main = text(&Path::new(main).with_file_name(name))?;
+            *main = path_string(&Path::new(main).with_file_name(name))?;
             Ok(command)
         };
         match self {
             Self::KafkaGo | Self::FranzGo => Ok(vec![
-                text(&go("go-login", &source.with_file_name("go-login"))?)?,
+                path_string(&go("go-login", &source.with_file_name("go-login"))?)?,
                 self.name().to_owned(),
             ]),
             Self::Java => sibling(java(&source)?, "Login"),
             Self::Python => python(&source, "login.py"),
             Self::Node => sibling(node(&source)?, "login.js"),
-            Self::Kcat => Ok(vec!["bash".to_owned(), text(&source.join("login.sh"))?]),
+            Self::Kcat => Ok(vec!["bash".to_owned(), path_string(&source.join("login.sh"))?]),
         }
     }
 }
 
-fn text(path: &Path) -> Result<String> {
+fn path_string(path: &Path) -> Result<String> {
     Ok(path.to_str().context("the cache's path is not UTF-8")?.to_owned())
 }
 
@@ -190,26 +193,26 @@ fn text(path: &Path) -> Result<String> {
 /// # Errors
 /// When it cannot be built.
 pub fn go(name: &str, source: &Path) -> Result<PathBuf> {
-    let build = |folder: &Path| {
+    let build = |dir: &Path| {
         let arguments = ["build", "-trimpath", "-o", "orders", "."];
-        cache::run(Command::new("go").args(arguments).current_dir(folder)).map(drop)
+        cache::run(Command::new("go").args(arguments).current_dir(dir)).map(drop)
     };
-    Ok(cache::built(name, source, build)?.join("orders"))
+    Ok(cache::build_cached(name, source, build)?.join("orders"))
 }
 
 fn java(source: &Path) -> Result<Vec<String>> {
-    let folder = cache::built("java", source, |folder| {
-        let lib = format!("-DoutputDirectory={}", text(&folder.join("lib"))?);
+    let dir = cache::build_cached("java", source, |dir| {
+        let lib = format!("-DoutputDirectory={}", path_string(&dir.join("lib"))?);
         let mvn = ["-q", "-B", COPY_JARS, "-DincludeScope=runtime", &lib];
-        cache::run(Command::new("mvn").args(mvn).current_dir(folder))?;
+        cache::run(Command::new("mvn").args(mvn).current_dir(dir))?;
         let javac = ["-cp", "lib/*", "-d", ".", "Orders.java", "Login.java"];
-        cache::run(Command::new("javac").args(javac).current_dir(folder)).map(drop)
+        cache::run(Command::new("javac").args(javac).current_dir(dir)).map(drop)
     })?;
-    let class_path = text(&folder)? + ":" + &text(&folder.join("lib/*"))?;
-    let quick = ["java", "-Xmx192m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Xshare:auto"];
-    let quiet = "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn";
-    let rest = [quiet, "-cp", &class_path, "Orders"];
-    Ok(quick.into_iter().chain(rest).map(str::to_owned).collect())
+    let class_path = path_string(&dir)? + ":" + &path_string(&dir.join("lib/*"))?;
+    let jvm = ["java", "-Xmx192m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Xshare:auto"];
+    let log_level = "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn";
+    let rest = [log_level, "-cp", &class_path, "Orders"];
+    Ok(jvm.into_iter().chain(rest).map(str::to_owned).collect())
 }
 
 /// The command that runs a script of `source` in its virtual environment.
@@ -217,12 +220,12 @@ fn java(source: &Path) -> Result<Vec<String>> {
 /// # Errors
 /// If the environment cannot be built.
 pub fn python(source: &Path, script: &str) -> Result<Vec<String>> {
-    let folder = cache::built("python", source, |folder| {
-        cache::run(Command::new("python3").args(["-m", "venv", "venv"]).current_dir(folder))?;
+    let dir = cache::build_cached("python", source, |dir| {
+        cache::run(Command::new("python3").args(["-m", "venv", "venv"]).current_dir(dir))?;
         let pip = ["install", "-q", "--no-deps", "-r", "requirements.txt"];
-        cache::run(Command::new("venv/bin/pip").args(pip).current_dir(folder)).map(drop)
+        cache::run(Command::new("venv/bin/pip").args(pip).current_dir(dir)).map(drop)
     })?;
-    Ok(vec![text(&folder.join("venv/bin/python"))?, text(&folder.join(script))?])
+    Ok(vec![path_string(&dir.join("venv/bin/python"))?, path_string(&dir.join(script))?])
 }
 
 /// Does with `confluent-kafka`'s `AdminClient` what people do with it; gives what it said.
@@ -258,17 +261,17 @@ pub fn schema_libraries() -> Result<PathBuf> {
         "mvn -q -B {COPY_JARS} -DoutputDirectory=lib -Dplatform={platform} && chmod +x lib/*.exe \
          && lib/*.exe --java_out=. order.proto && javac -cp 'lib/*' *.java"
     );
-    cache::built("schemas-java", &source, |folder| {
-        cache::run(Command::new("sh").args(["-c", &script]).current_dir(folder)).map(drop)
+    cache::build_cached("schemas-java", &source, |dir| {
+        cache::run(Command::new("sh").args(["-c", &script]).current_dir(dir)).map(drop)
     })
 }
 
 fn node(source: &Path) -> Result<Vec<String>> {
-    let folder = cache::built("node", source, |folder| {
+    let dir = cache::build_cached("node", source, |dir| {
         let npm = ["ci", "--no-audit", "--no-fund", "--loglevel=error"];
-        cache::run(Command::new("npm").args(npm).current_dir(folder)).map(drop)
+        cache::run(Command::new("npm").args(npm).current_dir(dir)).map(drop)
     })?;
-    Ok(vec!["node".to_owned(), text(&folder.join("orders.js"))?])
+    Ok(vec!["node".to_owned(), path_string(&dir.join("orders.js"))?])
 }
 
 impl Program {
@@ -281,10 +284,10 @@ impl Program {
     ///
     /// # Errors
     /// When a word of it is not UTF-8.
-    pub fn within(mut self, prefix: &[OsString]) -> Result<Self> {
-        let words = prefix.iter().map(|word| text(Path::new(word)));
-        let words = words.collect::<Result<Vec<_>>>()?;
-        self.command.splice(0..0, words);
+    pub fn with_prefix(mut self, prefix: &[OsString]) -> Result<Self> {
+        let args = prefix.iter().map(|arg| path_string(Path::new(arg)));
+        let args = args.collect::<Result<Vec<_>>>()?;
+        self.command.splice(0..0, args);
         Ok(self)
     }
 

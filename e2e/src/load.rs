@@ -9,11 +9,11 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 
-use crate::event::{Event, Read};
-use crate::judge::{self, Place};
+use crate::checks::{self, Position};
+use crate::event::{ConsumedRecord, Event};
 use crate::library::{Program, Timeouts};
 use crate::order::Order;
-use crate::process::{Process, until};
+use crate::process::{Process, wait_until};
 
 /// How many orders may wait for their acknowledgement.
 const WINDOW: usize = 3000;
@@ -21,14 +21,14 @@ const WINDOW: usize = 3000;
 const BURST: usize = 50;
 const PAUSE: Duration = Duration::from_millis(10);
 /// What the last acknowledgements, and reading all of it, may take.
-const LIMIT: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 /// A duplicate may come last.
-const SILENCE: Duration = Duration::from_millis(500);
+const DUPLICATE_WAIT: Duration = Duration::from_millis(500);
 /// Of who reads all of it at the end.
-const INSPECTION: Timeouts = Timeouts { session_ms: 10_000, heartbeat_ms: 500 };
+const READER_TIMEOUTS: Timeouts = Timeouts { session_ms: 10_000, heartbeat_ms: 500 };
 
 /// The `n`th of all orders.
-type Make = Box<dyn Fn(u64) -> Order + Send>;
+type OrderFactory = Box<dyn Fn(u64) -> Order + Send>;
 
 /// A producer under way.
 pub struct Load {
@@ -36,7 +36,7 @@ pub struct Load {
     producer: Process,
     bootstrap: String,
     topic: String,
-    make: Make,
+    make_order: OrderFactory,
     sent: Vec<Order>,
 }
 
@@ -45,15 +45,22 @@ impl Load {
     ///
     /// # Errors
     /// When it cannot be started.
-    pub fn begin(
+    pub fn start(
         program: Program,
         bootstrap: &str,
         topic: &str,
-        make: impl Fn(u64) -> Order + Send + 'static,
+        make_order: impl Fn(u64) -> Order + Send + 'static,
     ) -> Result<Self> {
-        let producer = program.produce(bootstrap, topic, &make(0))?;
+        let producer = program.produce(bootstrap, topic, &make_order(0))?;
         let (bootstrap, topic) = (bootstrap.to_owned(), topic.to_owned());
-        Ok(Self { program, producer, bootstrap, topic, make: Box::new(make), sent: Vec::new() })
+        Ok(Self {
+            program,
+            producer,
+            bootstrap,
+            topic,
+            make_order: Box::new(make_order),
+            sent: Vec::new(),
+        })
     }
 
     /// How many orders it was given.
@@ -70,11 +77,11 @@ impl Load {
     ///
     /// # Errors
     /// When the producer has ended.
-    pub fn go_on(&mut self) -> Result<()> {
-        let acked = self.producer.look(<[_]>::len);
+    pub fn send_burst(&mut self) -> Result<()> {
+        let acked = self.producer.with_events(<[_]>::len);
         if self.sent.len() - acked <= WINDOW {
             for _ in 0..BURST {
-                let order = (self.make)(self.sent.len() as u64);
+                let order = (self.make_order)(self.sent.len() as u64);
                 self.program.feed(&mut self.producer, &order)?;
                 self.sent.push(order);
             }
@@ -87,25 +94,25 @@ impl Load {
     ///
     /// # Errors
     /// As [`Load::go_on`].
-    pub fn go_on_for(&mut self, time: Duration) -> Result<()> {
-        let until = Instant::now() + time;
-        while Instant::now() < until {
-            self.go_on()?;
+    pub fn send_for(&mut self, duration: Duration) -> Result<()> {
+        let deadline = Instant::now() + duration;
+        while Instant::now() < deadline {
+            self.send_burst()?;
         }
         Ok(())
     }
 
     /// Goes on by itself while something else is done.
-    pub fn in_background(mut self) -> Background {
-        let is_over = Arc::new(AtomicBool::new(false));
-        let told = Arc::clone(&is_over);
-        let feeding = thread::spawn(move || {
-            while !told.load(Ordering::Relaxed) {
-                self.go_on()?;
+    pub fn in_background(mut self) -> BackgroundLoad {
+        let stop_flag = Arc::new(AtomicBool::new(false));
+        let thread_stop_flag = Arc::clone(&stop_flag);
+        let thread = thread::spawn(move || {
+            while !thread_stop_flag.load(Ordering::Relaxed) {
+                self.send_burst()?;
             }
             Ok(self)
         });
-        Background { is_over, feeding }
+        BackgroundLoad { stop_flag, thread }
     }
 
     /// Ends it, reads all of it, and judges: every order was acknowledged once, and stands once where it was
@@ -113,53 +120,59 @@ impl Load {
     ///
     /// # Errors
     /// When something of that is not so.
-    pub fn end(mut self) -> Result<String> {
+    pub fn finish(mut self) -> Result<String> {
         self.producer.close_input();
-        let status = self.producer.wait(LIMIT)?;
-        ensure!(status.success(), "the producer ended with {status}\n{}", self.producer.notes());
+        let status = self.producer.wait(TIMEOUT)?;
+        ensure!(
+            status.success(),
+            "the producer ended with {status}\n{}",
+            self.producer.recent_output()
+        );
         let acked = self.acked()?;
         ensure!(acked.len() == self.sent.len(), "{} of {}", acked.len(), self.sent.len());
         let read = self.read_all()?;
-        judge::exactly(&self.sent, &acked, &read)
-            .and_then(|counted| judge::unbroken_partitions(&read).map(|_| counted))
-            .map_err(|wrong| anyhow!(wrong))
+        checks::exactly_once(&self.sent, &acked, &read)
+            .and_then(|summary| checks::partitions_are_contiguous(&read).map(|_| summary))
+            .map_err(|error| anyhow!(error))
     }
 
     /// Where each order was acknowledged. None may have failed.
-    fn acked(&self) -> Result<BTreeMap<u64, Place>> {
-        self.producer.look(|events| {
+    fn acked(&self) -> Result<BTreeMap<u64, Position>> {
+        self.producer.with_events(|events| {
             let mut acked = BTreeMap::new();
-            for heard in events {
-                let Event::Acked { n, partition, offset } = &heard.event else {
-                    bail!("{:?}", heard.event)
+            for timed in events {
+                let Event::Acked { n, partition, offset } = &timed.event else {
+                    bail!("{:?}", timed.event)
                 };
                 let n = n.context("this client does not say which order")?;
-                let twice = acked.insert(n, (*partition, *offset));
-                ensure!(twice.is_none(), "order {n} was acknowledged twice");
+                let previous = acked.insert(n, (*partition, *offset));
+                ensure!(previous.is_none(), "order {n} was acknowledged twice");
             }
             Ok(acked)
         })
     }
 
-    fn read_all(&self) -> Result<Vec<Read>> {
+    fn read_all(&self) -> Result<Vec<ConsumedRecord>> {
         let mut reader =
-            self.program.consume(&self.bootstrap, &self.topic, "inspection", INSPECTION)?;
+            self.program.consume(&self.bootstrap, &self.topic, "inspection", READER_TIMEOUTS)?;
         let records = |reader: &Process| {
-            reader.look(|events| {
-                let records = events.iter().filter_map(|heard| match &heard.event {
+            reader.with_events(|events| {
+                let records = events.iter().filter_map(|timed| match &timed.event {
                     Event::Record(read) => Some(read.clone()),
                     _ => None,
                 });
                 records.collect::<Vec<_>>()
             })
         };
-        let is_whole = |reader: &Process| {
+        let is_complete = |reader: &Process| {
             // Owns and records; the records are what counts, and there are few others.
-            reader.look(<[_]>::len) >= self.sent.len() && records(reader).len() >= self.sent.len()
+            reader.with_events(<[_]>::len) >= self.sent.len()
+                && records(reader).len() >= self.sent.len()
         };
-        let whole = until("all orders are read", LIMIT, || Ok(is_whole(&reader).then_some(())));
-        whole.with_context(|| format!("{} of {}", records(&reader).len(), self.sent.len()))?;
-        thread::sleep(SILENCE);
+        let result =
+            wait_until("all orders are read", TIMEOUT, || Ok(is_complete(&reader).then_some(())));
+        result.with_context(|| format!("{} of {}", records(&reader).len(), self.sent.len()))?;
+        thread::sleep(DUPLICATE_WAIT);
         let read = records(&reader);
         reader.stop()?;
         Ok(read)
@@ -167,18 +180,18 @@ impl Load {
 }
 
 /// A [`Load`] that goes on by itself.
-pub struct Background {
-    is_over: Arc<AtomicBool>,
-    feeding: JoinHandle<Result<Load>>,
+pub struct BackgroundLoad {
+    stop_flag: Arc<AtomicBool>,
+    thread: JoinHandle<Result<Load>>,
 }
 
-impl Background {
+impl BackgroundLoad {
     /// Stops it from sending more.
     ///
     /// # Errors
     /// When the producer has ended by itself.
-    pub fn halt(self) -> Result<Load> {
-        self.is_over.store(true, Ordering::Relaxed);
-        self.feeding.join().map_err(|_| anyhow!("the load's thread panicked"))?
+    pub fn stop(self) -> Result<Load> {
+        self.stop_flag.store(true, Ordering::Relaxed);
+        self.thread.join().map_err(|_| anyhow!("the load's thread panicked"))?
     }
 }

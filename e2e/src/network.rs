@@ -13,20 +13,20 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 
 use crate::cache::run;
-use crate::process::{Process, around};
-use crate::room;
+use crate::process::{Process, wrap_command};
+use crate::sandbox;
 
 /// What it needs beside root.
 pub const TOOLS: &[&str] = &["nft"];
 const BRIDGE: &str = "bridge";
 /// Who runs in the room itself has an address as if it were this broker.
-const ROOM: i32 = 254;
+const HOST_ID: i32 = 254;
 /// Where brokers listen for each other and for clients.
-pub const CLIENTS: u16 = 9092;
+pub const BROKER_PORT: u16 = 9092;
 /// Where they are reached by forwarders.
-const FORWARDED: u16 = 19_092;
+const FORWARDED_PORT: u16 = 19_092;
 /// How a program is told to be a forwarder.
-pub const FORWARD: &str = "forward";
+pub const FORWARD_COMMAND: &str = "forward";
 
 /// Brokers' namespaces, and what is cut.
 pub struct Network {
@@ -37,7 +37,7 @@ pub struct Network {
 
 /// What a broker is cut off from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Cut {
+pub enum Isolation {
     /// Everybody, both ways.
     All,
     /// The other brokers, both ways; clients still reach it.
@@ -48,9 +48,9 @@ pub enum Cut {
     ToPeers,
 }
 
-impl Cut {
+impl Isolation {
     /// Whether it keeps what comes in, and what goes out.
-    fn keeps(self) -> (bool, bool) {
+    fn blocked_directions(self) -> (bool, bool) {
         (self != Self::ToPeers, self != Self::FromPeers)
     }
 }
@@ -60,22 +60,22 @@ impl Network {
     ///
     /// # Errors
     /// Outside of a room, or when the system refuses.
-    pub fn lay(brokers: &[i32]) -> Result<Self> {
-        ensure!(room::is_inside(), "a network is laid inside of a room only");
+    pub fn create(brokers: &[i32]) -> Result<Self> {
+        ensure!(sandbox::is_inside(), "a network is laid inside of a room only");
         // Names of namespaces are files below.
         run(Command::new("mount").args(["-t", "tmpfs", "none", "/run"]))?;
         ip("link set lo up")?;
         ip(&format!("link add {BRIDGE} type bridge"))?;
-        ip(&format!("addr add {}/24 dev {BRIDGE}", address(ROOM)))?;
+        ip(&format!("addr add {}/24 dev {BRIDGE}", address(HOST_ID)))?;
         ip(&format!("link set {BRIDGE} up"))?;
         for id in brokers {
-            let name = name(*id);
-            ip(&format!("netns add {name}"))?;
-            ip(&format!("link add port-{id} type veth peer name eth0 netns {name}"))?;
+            let namespace = namespace_name(*id);
+            ip(&format!("netns add {namespace}"))?;
+            ip(&format!("link add port-{id} type veth peer name eth0 netns {namespace}"))?;
             ip(&format!("link set port-{id} master {BRIDGE} up"))?;
-            ip(&format!("-n {name} addr add {}/24 dev eth0", address(*id)))?;
-            ip(&format!("-n {name} link set eth0 up"))?;
-            ip(&format!("-n {name} link set lo up"))?;
+            ip(&format!("-n {namespace} addr add {}/24 dev eth0", address(*id)))?;
+            ip(&format!("-n {namespace} link set eth0 up"))?;
+            ip(&format!("-n {namespace} link set lo up"))?;
         }
         Ok(Self { brokers: brokers.to_vec(), forwarders: BTreeMap::new() })
     }
@@ -86,14 +86,14 @@ impl Network {
     }
 
     /// Where brokers find who runs in the room itself.
-    pub fn room(&self) -> IpAddr {
-        address(ROOM)
+    pub fn host_address(&self) -> IpAddr {
+        address(HOST_ID)
     }
 
     /// `command`, to be run where broker `id` is.
-    pub fn within(&self, id: i32, command: &Command) -> Command {
-        let name = name(id);
-        around(&["ip", "netns", "exec", &name].map(OsString::from), command)
+    pub fn in_namespace(&self, id: i32, command: &Command) -> Command {
+        let namespace = namespace_name(id);
+        wrap_command(&["ip", "netns", "exec", &namespace].map(OsString::from), command)
     }
 
     /// Has connections from broker to broker pass through forwarders, which can delay them: this program,
@@ -107,22 +107,25 @@ impl Network {
         }
         for id in self.brokers.clone() {
             let mut command = Command::new(std::env::current_exe()?);
-            command.arg(FORWARD);
+            command.arg(FORWARD_COMMAND);
             let mut rules =
                 "table ip forwarders { chain out { type nat hook output priority -100; ".to_owned();
             for peer in self.brokers.iter().filter(|peer| **peer != id) {
-                let (at, own) = (address(*peer), 20_000 + peer);
-                let _ = write!(rules, "ip daddr {at} tcp dport {CLIENTS} redirect to :{own}; ");
-                command.arg(format!("127.0.0.1:{own}={at}:{FORWARDED}"));
+                let (peer_address, local_port) = (address(*peer), 20_000 + peer);
+                let _ = write!(
+                    rules,
+                    "ip daddr {peer_address} tcp dport {BROKER_PORT} redirect to :{local_port}; "
+                );
+                command.arg(format!("127.0.0.1:{local_port}={peer_address}:{FORWARDED_PORT}"));
             }
             // What a forwarder sends arrives where it was meant to.
             let _ = write!(
                 rules,
                 "}}; chain in {{ type nat hook prerouting priority -100; \
-                 tcp dport {FORWARDED} redirect to :{CLIENTS}; }}; }}"
+                 tcp dport {FORWARDED_PORT} redirect to :{BROKER_PORT}; }}; }}"
             );
-            run(&mut self.within(id, Command::new("nft").arg(rules)))?;
-            let mut command = self.within(id, &command);
+            run(&mut self.in_namespace(id, Command::new("nft").arg(rules)))?;
+            let mut command = self.in_namespace(id, &command);
             let forwarder = Process::start(format!("forwarder {id}"), &mut command, |_| None)?;
             self.forwarders.insert(id, forwarder);
         }
@@ -142,7 +145,7 @@ impl Network {
     ///
     /// # Errors
     /// When the system refuses.
-    pub fn cut(&self, id: i32, cut: Cut) -> Result<()> {
+    pub fn isolate(&self, id: i32, isolation: Isolation) -> Result<()> {
         let peers: Vec<String> = self
             .brokers
             .iter()
@@ -151,23 +154,26 @@ impl Network {
             .collect();
         let peers = peers.join(", ");
         let mut rules = "table ip cut {".to_owned();
-        let (from, to) = cut.keeps();
-        for (kept, hook, whose) in [(from, "input", "saddr"), (to, "output", "daddr")] {
-            if !kept {
+        let (inbound, outbound) = isolation.blocked_directions();
+        for (is_blocked, hook, address_field) in
+            [(inbound, "input", "saddr"), (outbound, "output", "daddr")]
+        {
+            if !is_blocked {
                 continue;
             }
-            let whom = if cut == Cut::All { "10.77.0.0/24" } else { &peers };
+            let blocked_addresses =
+                if isolation == Isolation::All { "10.77.0.0/24" } else { &peers };
             // Itself is never cut off.
             let _ = write!(
                 rules,
                 "chain {hook} {{ type filter hook {hook} priority 0; \
-                 ip saddr {own} ip daddr {own} accept; ip {whose} {{ {whom} }} drop; }}; ",
+                 ip saddr {own} ip daddr {own} accept; ip {address_field} {{ {blocked_addresses} }} drop; }}; ",
                 own = address(id),
             );
         }
         rules.push('}');
         self.heal(id)?;
-        run(&mut self.within(id, Command::new("nft").arg(rules))).map(drop)
+        run(&mut self.in_namespace(id, Command::new("nft").arg(rules))).map(drop)
     }
 
     /// Undoes the cuts of broker `id`.
@@ -175,12 +181,12 @@ impl Network {
     /// # Errors
     /// When the system refuses.
     pub fn heal(&self, id: i32) -> Result<()> {
-        let none = "add table ip cut; delete table ip cut";
-        run(&mut self.within(id, Command::new("nft").arg(none))).map(drop)
+        let delete_rules = "add table ip cut; delete table ip cut";
+        run(&mut self.in_namespace(id, Command::new("nft").arg(delete_rules))).map(drop)
     }
 }
 
-fn name(id: i32) -> String {
+fn namespace_name(id: i32) -> String {
     format!("broker-{id}")
 }
 

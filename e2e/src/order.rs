@@ -28,8 +28,8 @@ impl Order {
     /// The `n`th step of all orders, a millisecond after the one before: interleaved, each order's steps in
     /// sequence. The first is from `since_ms`, which is not now, so that a client's or broker's own clock
     /// cannot be taken for what was sent; nor so long ago that retention would drop it.
-    pub fn placed(n: u64, of: u64, since_ms: i64) -> Self {
-        let orders = (of / STEPS).max(1);
+    pub fn placed(n: u64, total: u64, since_ms: i64) -> Self {
+        let orders = (total / STEPS).max(1);
         let (id, step) = (n % orders, n / orders);
         let key = format!("order-{id:05}");
         let value = format!(
@@ -51,13 +51,13 @@ impl Order {
     }
 
     /// A day ago, for [`Order::placed`].
-    pub fn yesterday() -> i64 {
+    pub fn yesterday_ms() -> i64 {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         i64::try_from(now.as_millis()).unwrap_or(i64::MAX) - 24 * 3600 * 1000
     }
 
     /// The number in a value that was read.
-    pub fn number(value: &str) -> Option<u64> {
+    pub fn parse_number(value: &str) -> Option<u64> {
         value.strip_prefix(r#"{"n":"#)?.split(',').next()?.parse().ok()
     }
 }
@@ -67,15 +67,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_page_view_is_not_of_1970() {
+    fn page_view_has_no_timestamp() {
         // A broker would be right to drop it at once.
         let sent = serde_json::to_string(&Order::page_view(3)).unwrap();
         assert!(!sent.contains("timestamp"), "{sent}");
     }
 
     #[test]
-    fn a_value_tells_its_number() {
-        assert_eq!(Order::number(&Order::placed(17, 120, 0).value), Some(17));
-        assert_eq!(Order::number(&Order::page_view(3).value), Some(3));
+    fn number_is_parsed_from_value() {
+        assert_eq!(Order::parse_number(&Order::placed(17, 120, 0).value), Some(17));
+        assert_eq!(Order::parse_number(&Order::page_view(3).value), Some(3));
     }
 }

@@ -15,27 +15,27 @@ use anyhow::{Context, Result, anyhow, bail, ensure};
 use crate::event::Event;
 
 /// How many lines that are no events are kept, the latest.
-const NOTES_MAX: usize = 200;
+const RECENT_LINES_MAX: usize = 200;
 /// How long a process may take to end once it was told to.
-const STOP_LIMIT: Duration = Duration::from_secs(20);
+const STOP_TIMEOUT: Duration = Duration::from_secs(20);
 /// How often conditions are looked at.
-const POLL_EVERY: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// How a line becomes an event.
 pub type Parse<E = Event> = fn(&str) -> Option<E>;
 
 /// An event, and when it was heard.
 #[derive(Clone, Debug)]
-pub struct Heard<E = Event> {
+pub struct TimedEvent<E = Event> {
     /// When.
     pub at: Instant,
     /// What.
     pub event: E,
 }
 
-struct Said<E> {
-    events: Vec<Heard<E>>,
-    notes: VecDeque<String>,
+struct Output<E> {
+    events: Vec<TimedEvent<E>>,
+    recent_lines: VecDeque<String>,
 }
 
 /// A child process. Killed when dropped.
@@ -43,22 +43,22 @@ pub struct Process<E = Event> {
     name: String,
     child: Child,
     input: Option<mpsc::Sender<String>>,
-    said: Arc<Mutex<Said<E>>>,
+    output: Arc<Mutex<Output<E>>>,
     readers: Vec<thread::JoinHandle<()>>,
 }
 
 /// The command that `prefix`, a program and its first arguments, runs `command` by.
-pub fn around(prefix: &[OsString], command: &Command) -> Command {
-    let mut words = prefix.iter().map(OsString::as_os_str).chain([command.get_program()]);
-    let mut whole = Command::new(words.next().unwrap_or_default());
-    whole.args(words).args(command.get_args());
+pub fn wrap_command(prefix: &[OsString], command: &Command) -> Command {
+    let mut args = prefix.iter().map(OsString::as_os_str).chain([command.get_program()]);
+    let mut wrapped = Command::new(args.next().unwrap_or_default());
+    wrapped.args(args).args(command.get_args());
     for (variable, value) in command.get_envs() {
         match value {
-            Some(value) => whole.env(variable, value),
-            None => whole.env_remove(variable),
+            Some(value) => wrapped.env(variable, value),
+            None => wrapped.env_remove(variable),
         };
     }
-    whole
+    wrapped
 }
 
 impl<E: Send + 'static> Process<E> {
@@ -70,12 +70,14 @@ impl<E: Send + 'static> Process<E> {
         let name = name.into();
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = command.spawn().with_context(|| format!("{name}: running {command:?}"))?;
-        let said = Arc::new(Mutex::new(Said { events: Vec::new(), notes: VecDeque::new() }));
-        let output = child.stdout.take().context("standard output was piped")?;
-        let errors = child.stderr.take().context("standard error was piped")?;
-        let readers = vec![listen(output, parse, &said), listen(errors, parse, &said)];
-        let input = talk(child.stdin.take().context("standard input was piped")?);
-        Ok(Self { name, child, input: Some(input), said, readers })
+        let output =
+            Arc::new(Mutex::new(Output { events: Vec::new(), recent_lines: VecDeque::new() }));
+        let stdout = child.stdout.take().context("standard output was piped")?;
+        let stderr = child.stderr.take().context("standard error was piped")?;
+        let readers =
+            vec![spawn_reader(stdout, parse, &output), spawn_reader(stderr, parse, &output)];
+        let input = spawn_writer(child.stdin.take().context("standard input was piped")?);
+        Ok(Self { name, child, input: Some(input), output, readers })
     }
 
     /// What it is called in messages.
@@ -89,19 +91,19 @@ impl<E: Send + 'static> Process<E> {
     }
 
     /// Looks at all that it said so far.
-    pub fn look<R>(&self, at: impl FnOnce(&[Heard<E>]) -> R) -> R {
-        at(&lock(&self.said).events)
+    pub fn with_events<R>(&self, f: impl FnOnce(&[TimedEvent<E>]) -> R) -> R {
+        f(&lock(&self.output).events)
     }
 
     /// Takes what it said since the last time.
-    pub fn take(&self) -> Vec<Heard<E>> {
-        std::mem::take(&mut lock(&self.said).events)
+    pub fn take_events(&self) -> Vec<TimedEvent<E>> {
+        std::mem::take(&mut lock(&self.output).events)
     }
 
     /// The latest lines that were no events.
-    pub fn notes(&self) -> String {
-        let said = lock(&self.said);
-        said.notes.iter().map(|note| format!("  {}| {note}\n", self.name)).collect()
+    pub fn recent_output(&self) -> String {
+        let output = lock(&self.output);
+        output.recent_lines.iter().map(|line| format!("  {}| {line}\n", self.name)).collect()
     }
 
     /// Gives it a line to read. Never waits until it did: whoever gives much bounds it by what came
@@ -111,8 +113,8 @@ impl<E: Send + 'static> Process<E> {
     /// When it does not read any more.
     pub fn write(&mut self, line: &str) -> Result<()> {
         let input = self.input.as_ref().context("its input was closed")?;
-        let given = input.send(line.to_owned() + "\n");
-        given.map_err(|_| anyhow!("{} reads no more\n{}", self.name, self.notes()))
+        let result = input.send(line.to_owned() + "\n");
+        result.map_err(|_| anyhow!("{} reads no more\n{}", self.name, self.recent_output()))
     }
 
     /// Tells it that there is no more to read.
@@ -124,8 +126,8 @@ impl<E: Send + 'static> Process<E> {
     ///
     /// # Errors
     /// When it has not ended after `limit`.
-    pub fn wait(&mut self, limit: Duration) -> Result<ExitStatus> {
-        let until = Instant::now() + limit;
+    pub fn wait(&mut self, timeout: Duration) -> Result<ExitStatus> {
+        let deadline = Instant::now() + timeout;
         loop {
             if let Some(status) = self.child.try_wait()? {
                 for reader in self.readers.drain(..) {
@@ -133,10 +135,10 @@ impl<E: Send + 'static> Process<E> {
                 }
                 return Ok(status);
             }
-            if Instant::now() > until {
-                bail!("{} has not ended after {limit:?}\n{}", self.name, self.notes());
+            if Instant::now() > deadline {
+                bail!("{} has not ended after {timeout:?}\n{}", self.name, self.recent_output());
             }
-            thread::sleep(POLL_EVERY);
+            thread::sleep(POLL_INTERVAL);
         }
     }
 
@@ -153,15 +155,15 @@ impl<E: Send + 'static> Process<E> {
     /// # Errors
     /// When it does not end.
     pub fn stop(&mut self) -> Result<ExitStatus> {
-        self.ask_to_stop()?;
-        self.wait(STOP_LIMIT)
+        self.terminate()?;
+        self.wait(STOP_TIMEOUT)
     }
 
     /// Asks it to end (SIGTERM).
     ///
     /// # Errors
     /// When the signal cannot be sent.
-    pub fn ask_to_stop(&mut self) -> Result<()> {
+    pub fn terminate(&mut self) -> Result<()> {
         self.signal("TERM")
     }
 
@@ -171,7 +173,7 @@ impl<E: Send + 'static> Process<E> {
     /// When that is refused.
     pub fn signal(&mut self, signal: &str) -> Result<()> {
         if self.is_running()? {
-            signal_to(self.id(), signal).with_context(|| self.name.clone())?;
+            send_signal(self.id(), signal).with_context(|| self.name.clone())?;
         }
         Ok(())
     }
@@ -182,9 +184,9 @@ impl<E: Send + 'static> Process<E> {
     /// When the signal cannot be sent.
     pub fn kill(&mut self) -> Result<Instant> {
         self.child.kill().with_context(|| format!("killing {}", self.name))?;
-        let at = Instant::now();
+        let killed_at = Instant::now();
         self.child.wait()?;
-        Ok(at)
+        Ok(killed_at)
     }
 }
 
@@ -196,11 +198,11 @@ impl<E> Drop for Process<E> {
     }
 }
 
-fn lock<E>(said: &Mutex<Said<E>>) -> MutexGuard<'_, Said<E>> {
-    said.lock().unwrap_or_else(PoisonError::into_inner)
+fn lock<E>(output: &Mutex<Output<E>>) -> MutexGuard<'_, Output<E>> {
+    output.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-fn talk(mut stream: ChildStdin) -> mpsc::Sender<String> {
+fn spawn_writer(mut stream: ChildStdin) -> mpsc::Sender<String> {
     let (sender, lines) = mpsc::channel::<String>();
     thread::spawn(move || {
         for line in lines {
@@ -212,25 +214,25 @@ fn talk(mut stream: ChildStdin) -> mpsc::Sender<String> {
     sender
 }
 
-fn listen<E: Send + 'static>(
+fn spawn_reader<E: Send + 'static>(
     stream: impl Read + Send + 'static,
     parse: Parse<E>,
-    said: &Arc<Mutex<Said<E>>>,
+    output: &Arc<Mutex<Output<E>>>,
 ) -> thread::JoinHandle<()> {
-    let said = Arc::clone(said);
+    let output = Arc::clone(output);
     thread::spawn(move || {
         for line in BufReader::new(stream).split(b'\n') {
             let Ok(line) = line else { return };
             let line = String::from_utf8_lossy(&line);
             let at = Instant::now();
-            let mut said = lock(&said);
+            let mut output = lock(&output);
             match parse(&line) {
-                Some(event) => said.events.push(Heard { at, event }),
+                Some(event) => output.events.push(TimedEvent { at, event }),
                 None => {
-                    if said.notes.len() == NOTES_MAX {
-                        said.notes.pop_front();
+                    if output.recent_lines.len() == RECENT_LINES_MAX {
+                        output.recent_lines.pop_front();
                     }
-                    said.notes.push_back(line.into_owned());
+                    output.recent_lines.push_back(line.into_owned());
                 }
             }
         }
@@ -241,12 +243,12 @@ fn listen<E: Send + 'static>(
 ///
 /// # Errors
 /// When there is none, or it is refused.
-pub fn signal_to(id: u32, signal: &str) -> Result<()> {
-    let sent = Command::new("sh")
+pub fn send_signal(pid: u32, signal: &str) -> Result<()> {
+    let status = Command::new("sh")
         .args(["-c", r#"kill "$@""#, "sh"])
-        .args(["-s", signal, &id.to_string()])
+        .args(["-s", signal, &pid.to_string()])
         .status()?;
-    ensure!(sent.success(), "cannot signal {id}");
+    ensure!(status.success(), "cannot signal {pid}");
     Ok(())
 }
 
@@ -254,10 +256,10 @@ pub fn signal_to(id: u32, signal: &str) -> Result<()> {
 ///
 /// # Errors
 /// When the system does not tell.
-pub fn memory(id: u32, line: &str) -> Result<u64> {
-    let status = std::fs::read_to_string(format!("/proc/{id}/status"))?;
-    let found = status.lines().find_map(|text| text.strip_prefix(line)?.strip_prefix(':'));
-    let kib = found.and_then(|text| text.trim().strip_suffix(" kB")).context("no such line")?;
+pub fn memory_bytes(pid: u32, field: &str) -> Result<u64> {
+    let status = std::fs::read_to_string(format!("/proc/{pid}/status"))?;
+    let value = status.lines().find_map(|text| text.strip_prefix(field)?.strip_prefix(':'));
+    let kib = value.and_then(|text| text.trim().strip_suffix(" kB")).context("no such line")?;
     Ok(kib.parse::<u64>()? * 1024)
 }
 
@@ -265,32 +267,32 @@ pub fn memory(id: u32, line: &str) -> Result<u64> {
 ///
 /// # Errors
 /// When it has given nothing after `limit`, or failed.
-pub fn until<T>(
-    what: &str,
-    limit: Duration,
-    found: impl FnMut() -> Result<Option<T>>,
+pub fn wait_until<T>(
+    description: &str,
+    timeout: Duration,
+    poll: impl FnMut() -> Result<Option<T>>,
 ) -> Result<T> {
-    until_each(POLL_EVERY, what, limit, found)
+    wait_until_every(POLL_INTERVAL, description, timeout, poll)
 }
 
 /// The same, with a pause of one's own between two looks: a look may cost more than what is waited for.
 ///
 /// # Errors
 /// As [`until`].
-pub fn until_each<T>(
-    pause: Duration,
-    what: &str,
-    limit: Duration,
-    mut found: impl FnMut() -> Result<Option<T>>,
+pub fn wait_until_every<T>(
+    interval: Duration,
+    description: &str,
+    timeout: Duration,
+    mut poll: impl FnMut() -> Result<Option<T>>,
 ) -> Result<T> {
-    let give_up = Instant::now() + limit;
+    let deadline = Instant::now() + timeout;
     loop {
-        if let Some(found) = found()? {
-            return Ok(found);
+        if let Some(poll) = poll()? {
+            return Ok(poll);
         }
-        if Instant::now() > give_up {
-            bail!("waited {limit:?} in vain until {what}");
+        if Instant::now() > deadline {
+            bail!("waited {timeout:?} in vain until {description}");
         }
-        thread::sleep(pause);
+        thread::sleep(interval);
     }
 }

@@ -6,15 +6,15 @@ use std::io::Write;
 use anyhow::{Context, Result};
 use serde::Serialize;
 
-use crate::judge::Verdict;
+use crate::checks::CheckResult;
 use crate::library::Library;
 
 /// Where the rows go as JSON lines, if anywhere.
-const REPORT: &str = "KLAMM_E2E_REPORT";
+const REPORT_ENV: &str = "KLAMM_E2E_REPORT";
 
 /// A line of the order story.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Line {
+pub enum Check {
     /// Each of three groups gets every order, exactly once.
     EveryOrder,
     /// Each partition is read by exactly one member of a group.
@@ -22,9 +22,9 @@ pub enum Line {
     /// Order per key holds.
     KeyOrder,
     /// 10,000 records without a key leave no partition empty.
-    Spread,
+    KeylessSpread,
     /// A restarted group goes on exactly where it left off.
-    GoesOn,
+    Resume,
     /// A killed member's partitions move when its session ends, not before and not much later.
     Failover,
     /// A rewind replays everything.
@@ -34,37 +34,37 @@ pub enum Line {
     /// A late new group reads from the beginning.
     LateGroup,
     /// Headers and timestamps come back.
-    ComesBack,
+    HeadersAndTimestamps,
 }
 
-impl Line {
+impl Check {
     /// All of them, in the order of the table.
     pub const ALL: [Self; 10] = [
         Self::EveryOrder,
         Self::OneReader,
         Self::KeyOrder,
-        Self::Spread,
-        Self::GoesOn,
+        Self::KeylessSpread,
+        Self::Resume,
         Self::Failover,
         Self::Rewind,
         Self::RewindByYaml,
         Self::LateGroup,
-        Self::ComesBack,
+        Self::HeadersAndTimestamps,
     ];
 
     /// What it claims.
-    pub fn claim(self) -> &'static str {
+    pub fn description(self) -> &'static str {
         match self {
             Self::EveryOrder => "three groups get every order, exactly once",
             Self::OneReader => "a partition is read by one member of a group",
             Self::KeyOrder => "order per key holds",
-            Self::Spread => "10,000 records without a key leave no partition empty",
-            Self::GoesOn => "a restarted group goes on where it left off",
+            Self::KeylessSpread => "10,000 records without a key leave no partition empty",
+            Self::Resume => "a restarted group goes on where it left off",
             Self::Failover => "a killed member's partitions move in time, not before",
             Self::Rewind => "a rewind replays everything",
             Self::RewindByYaml => "a rewind by YAML replays everything",
             Self::LateGroup => "a late group reads from the beginning",
-            Self::ComesBack => "headers and timestamps come back",
+            Self::HeadersAndTimestamps => "headers and timestamps come back",
         }
     }
 }
@@ -83,27 +83,27 @@ struct Row<'a> {
 pub struct Report {
     library: Library,
     brokers: u16,
-    told: Vec<Line>,
+    recorded: Vec<Check>,
     failures: Vec<String>,
 }
 
 impl Report {
     /// Nothing told yet.
     pub fn new(library: Library, brokers: u16) -> Self {
-        Self { library, brokers, told: Vec::new(), failures: Vec::new() }
+        Self { library, brokers, recorded: Vec::new(), failures: Vec::new() }
     }
 
     /// Writes down what a line came to.
     ///
     /// # Errors
     /// When the report file cannot be written.
-    pub fn tell(&mut self, line: Line, verdict: &Verdict) -> Result<()> {
-        if let Err(wrong) = verdict {
-            self.failures.push(format!("{}: {wrong}", line.claim()));
+    pub fn record(&mut self, check: Check, result: &CheckResult) -> Result<()> {
+        if let Err(error) = result {
+            self.failures.push(format!("{}: {error}", check.description()));
         }
-        match verdict {
-            Ok(counted) => self.write(line, "ok", counted),
-            Err(wrong) => self.write(line, "FAILED", wrong),
+        match result {
+            Ok(summary) => self.write(check, "ok", summary),
+            Err(error) => self.write(check, "FAILED", error),
         }
     }
 
@@ -111,10 +111,15 @@ impl Report {
     ///
     /// # Errors
     /// When the report file cannot be written.
-    pub fn tell_partly(&mut self, line: Line, verdict: &Verdict, reason: &str) -> Result<()> {
-        match verdict {
-            Ok(counted) => self.write(line, "partly", &format!("{counted}; n/a: {reason}")),
-            Err(_) => self.tell(line, verdict),
+    pub fn record_partial(
+        &mut self,
+        check: Check,
+        result: &CheckResult,
+        reason: &str,
+    ) -> Result<()> {
+        match result {
+            Ok(summary) => self.write(check, "partly", &format!("{summary}; n/a: {reason}")),
+            Err(_) => self.record(check, result),
         }
     }
 
@@ -122,32 +127,32 @@ impl Report {
     ///
     /// # Errors
     /// When the report file cannot be written.
-    pub fn cannot(&mut self, line: Line, reason: &str) -> Result<()> {
-        self.write(line, "n/a", reason)
+    pub fn record_unsupported(&mut self, check: Check, reason: &str) -> Result<()> {
+        self.write(check, "n/a", reason)
     }
 
     /// Ends the story: what failed, also the lines that were never reached.
     ///
     /// # Errors
     /// When the report file cannot be written.
-    pub fn end(mut self, broken: Option<&str>) -> Result<Vec<String>> {
-        for line in Line::ALL {
-            if !self.told.contains(&line) {
-                self.tell(line, &Err(broken.unwrap_or("was not reached").to_owned()))?;
+    pub fn finish(mut self, abort_reason: Option<&str>) -> Result<Vec<String>> {
+        for check in Check::ALL {
+            if !self.recorded.contains(&check) {
+                self.record(check, &Err(abort_reason.unwrap_or("was not reached").to_owned()))?;
             }
         }
         Ok(self.failures)
     }
 
-    fn write(&mut self, line: Line, outcome: &str, detail: &str) -> Result<()> {
+    fn write(&mut self, check: Check, outcome: &str, detail: &str) -> Result<()> {
         let client = self.library.name();
-        println!("{client:>8}  {outcome:<6}  {}: {detail}", line.claim());
-        self.told.push(line);
-        if let Some(path) = std::env::var_os(REPORT) {
-            let place =
-                Line::ALL.iter().position(|it| *it == line).context("all lines are in ALL")?;
-            let (line, claim) = (place + 1, line.claim());
-            let row = Row { client, brokers: self.brokers, line, claim, outcome, detail };
+        println!("{client:>8}  {outcome:<6}  {}: {detail}", check.description());
+        self.recorded.push(check);
+        if let Some(path) = std::env::var_os(REPORT_ENV) {
+            let index =
+                Check::ALL.iter().position(|it| *it == check).context("all lines are in ALL")?;
+            let (check, claim) = (index + 1, check.description());
+            let row = Row { client, brokers: self.brokers, line: check, claim, outcome, detail };
             let mut file = OpenOptions::new().create(true).append(true).open(path)?;
             writeln!(file, "{}", serde_json::to_string(&row)?)?;
         }

@@ -18,14 +18,14 @@ use tempfile::TempDir;
 use crate::cache;
 use crate::kafka::{KAFKA_VERSION, Kafka};
 use crate::launch;
-use crate::process::{Process, until};
+use crate::order_scenario::ScenarioServer;
+use crate::process::{Process, wait_until};
 use crate::s3::{OWNER, S3Server};
-use crate::story::Venue;
 
 /// How long a server may take until it answers.
-const READY_LIMIT: Duration = Duration::from_secs(90);
+const READY_TIMEOUT: Duration = Duration::from_secs(90);
 /// How long a reset may take, once its group has no members.
-const RESET_LIMIT: Duration = Duration::from_secs(30);
+const RESET_TIMEOUT: Duration = Duration::from_secs(30);
 /// An ApiVersions request of version 0: size, key 18, version 0, correlation id 1, client id "e2e".
 const API_VERSIONS: &[u8] = b"\0\0\0\x0d\0\x12\0\0\0\0\0\x01\0\x03e2e";
 
@@ -42,7 +42,7 @@ pub struct Topic {
 }
 
 /// Which server a test is to have.
-pub struct Wanted<'a> {
+pub struct ServerOptions<'a> {
     /// Topics that it must have, with a replica on each broker.
     pub topics: &'a [Topic],
     /// Groups that are declared where there is a way to.
@@ -55,20 +55,20 @@ pub struct Wanted<'a> {
 
 /// A server process with its folder: one broker, or several on ports that follow each other.
 pub struct Server {
-    folder: TempDir,
+    dir: TempDir,
     port: u16,
     brokers: u16,
     topics: Vec<Topic>,
     groups: Vec<&'static str>,
     /// That of its store.
     endpoint: Option<String>,
-    launch: Launch,
+    launch: LaunchTarget,
     process: Option<Process>,
 }
 
-enum Launch {
+enum LaunchTarget {
     Klamm { binary: PathBuf },
-    Kafka { tools: Kafka, control: u16 },
+    Kafka { tools: Kafka, controller_port: u16 },
 }
 
 /// Where the `klamm` binary is: `$KLAMM_BIN`, or built now beside this test.
@@ -80,9 +80,9 @@ pub fn klamm_binary() -> Result<PathBuf> {
         return Ok(binary.into());
     }
     // target/debug/deps/clients-0123 or target/debug/record-frames → target
-    let own = std::env::current_exe()?;
-    let folder = own.parent().context("a program lies in a folder")?;
-    let profile = if folder.ends_with("deps") { folder.parent() } else { Some(folder) };
+    let executable = std::env::current_exe()?;
+    let dir = executable.parent().context("a program lies in a folder")?;
+    let profile = if dir.ends_with("deps") { dir.parent() } else { Some(dir) };
     let profile = profile.context("a test lies in target/debug/deps")?;
     let target = profile.parent().context("target/debug has a parent")?;
     // As `cargo xtask test build` does it, so that it is not built twice with other features.
@@ -111,22 +111,22 @@ pub fn free_port() -> Result<u16> {
 /// a client's connection could take it as its own while a broker that was killed is away.
 fn free_ports(count: u16) -> Result<u16> {
     // Others look for ports at the same time.
-    let moment = SystemTime::now().duration_since(UNIX_EPOCH)?.subsec_nanos();
-    let skipped = usize::try_from((moment / 1000).wrapping_add(std::process::id() * 7919) % 9000)?;
-    let all = (10_000..19_000).cycle().skip(skipped).take(9000);
-    let mut firsts = all.filter(|first: &u16| (*first..first + count).all(reserve));
-    firsts.next().context("no ports are free")
+    let nanos = SystemTime::now().duration_since(UNIX_EPOCH)?.subsec_nanos();
+    let skipped = usize::try_from((nanos / 1000).wrapping_add(std::process::id() * 7919) % 9000)?;
+    let ports = (10_000..19_000).cycle().skip(skipped).take(9000);
+    let mut candidates = ports.filter(|first: &u16| (*first..first + count).all(reserve));
+    candidates.next().context("no ports are free")
 }
 
 /// Reserves a free TCP port against concurrent tests, also while its server is down, by holding the same UDP port.
 fn reserve(port: u16) -> bool {
     /// Long runs release their oldest reservations.
-    const HELD_MAX: usize = 128;
-    static HELD: Mutex<VecDeque<UdpSocket>> = Mutex::new(VecDeque::new());
+    const RESERVATIONS_MAX: usize = 128;
+    static RESERVATIONS: Mutex<VecDeque<UdpSocket>> = Mutex::new(VecDeque::new());
     let Ok(socket) = UdpSocket::bind(("127.0.0.1", port)) else { return false };
-    let mut held = HELD.lock().unwrap_or_else(PoisonError::into_inner);
-    held.push_front(socket);
-    held.truncate(HELD_MAX);
+    let mut reservations = RESERVATIONS.lock().unwrap_or_else(PoisonError::into_inner);
+    reservations.push_front(socket);
+    reservations.truncate(RESERVATIONS_MAX);
     TcpListener::bind(("127.0.0.1", port)).is_ok()
 }
 
@@ -136,48 +136,49 @@ impl Server {
     /// # Errors
     /// When it does not answer in time.
     pub fn start(topics: &[Topic]) -> Result<Self> {
-        Self::launch(&Wanted { topics, groups: &[], brokers: 1, store: None })
+        Self::launch(&ServerOptions { topics, groups: &[], brokers: 1, store: None })
     }
 
     /// Starts a server.
     ///
     /// # Errors
     /// When it does not answer in time.
-    pub fn launch(wanted: &Wanted<'_>) -> Result<Self> {
-        let folder = tempfile::Builder::new().prefix("klamm-e2e-").tempdir()?;
+    pub fn launch(options: &ServerOptions<'_>) -> Result<Self> {
+        let dir = tempfile::Builder::new().prefix("klamm-e2e-").tempdir()?;
         let launch = if is_control() {
-            ensure!(wanted.brokers == 1, "the control is one broker");
+            ensure!(options.brokers == 1, "the control is one broker");
             let tools = Kafka::find()?.context("the control needs java and mvn")?;
-            Launch::Kafka { tools, control: free_port()? }
+            LaunchTarget::Kafka { tools, controller_port: free_port()? }
         } else {
-            Launch::Klamm { binary: klamm_binary()? }
+            LaunchTarget::Klamm { binary: klamm_binary()? }
         };
-        let brokers = wanted.brokers;
+        let brokers = options.brokers;
         let port = free_ports(brokers)?;
-        let (topics, groups) = (wanted.topics.to_vec(), wanted.groups.to_vec());
-        let endpoint = wanted.store.map(S3Server::endpoint);
+        let (topics, groups) = (options.topics.to_vec(), options.groups.to_vec());
+        let endpoint = options.store.map(S3Server::endpoint);
         let mut server =
-            Self { folder, port, brokers, topics, groups, endpoint, launch, process: None };
+            Self { dir, port, brokers, topics, groups, endpoint, launch, process: None };
         server.prepare()?;
-        server.start_again()?;
+        server.restart()?;
         server.create_topics()?;
         Ok(server)
     }
 
     /// `host:port` of each broker for clients, separated by commas.
     pub fn address(&self) -> String {
-        let each = (self.port..self.port + self.brokers).map(|port| format!("127.0.0.1:{port}"));
-        each.collect::<Vec<_>>().join(",")
+        let addresses =
+            (self.port..self.port + self.brokers).map(|port| format!("127.0.0.1:{port}"));
+        addresses.collect::<Vec<_>>().join(",")
     }
 
     /// Where its data is.
-    pub fn data(&self) -> PathBuf {
-        self.folder.path().join("data")
+    pub fn data_dir(&self) -> PathBuf {
+        self.dir.path().join("data")
     }
 
     /// What it said last.
-    pub fn notes(&self) -> String {
-        self.process.as_ref().map(Process::notes).unwrap_or_default()
+    pub fn recent_output(&self) -> String {
+        self.process.as_ref().map(Process::recent_output).unwrap_or_default()
     }
 
     /// Kills it (SIGKILL).
@@ -186,7 +187,7 @@ impl Server {
     /// When it does not run.
     pub fn kill(&mut self) -> Result<()> {
         let mut process = self.process.take().context("the server does not run")?;
-        ensure!(process.is_running()?, "the server ended by itself\n{}", process.notes());
+        ensure!(process.is_running()?, "the server ended by itself\n{}", process.recent_output());
         process.kill().map(drop)
     }
 
@@ -199,7 +200,7 @@ impl Server {
         let status = process.stop()?;
         // Java ends with 143 when it was asked to.
         let is_clean = status.success() || is_control();
-        ensure!(is_clean, "the server ended with {status}\n{}", process.notes());
+        ensure!(is_clean, "the server ended with {status}\n{}", process.recent_output());
         Ok(())
     }
 
@@ -208,19 +209,21 @@ impl Server {
     ///
     /// # Errors
     /// When it does not answer in time.
-    pub fn start_again(&mut self) -> Result<Duration> {
-        let begun = Instant::now();
-        self.process = Some(launch::start("server", &mut self.command(), || answers(self.port))?);
-        Ok(begun.elapsed())
+    pub fn restart(&mut self) -> Result<Duration> {
+        let started_at = Instant::now();
+        self.process = Some(launch::start("server", &mut self.command(), || responds(self.port))?);
+        Ok(started_at.elapsed())
     }
 
     /// A hand that does things to its brokers meanwhile.
     ///
     /// # Errors
     /// When it is the control.
-    pub fn hand(&self) -> Result<Hand> {
-        let Launch::Klamm { binary } = &self.launch else { bail!("the control has no klamm") };
-        Ok(Hand { binary: binary.clone(), address: self.address(), data: self.data() })
+    pub fn cli(&self) -> Result<KlammCli> {
+        let LaunchTarget::Klamm { binary } = &self.launch else {
+            bail!("the control has no klamm")
+        };
+        Ok(KlammCli { binary: binary.clone(), address: self.address(), data_dir: self.data_dir() })
     }
 
     /// Runs `klamm` with these arguments against this server; gives its output.
@@ -228,25 +231,25 @@ impl Server {
     /// # Errors
     /// When it fails.
     pub fn klamm(&self, arguments: &[&str]) -> Result<String> {
-        self.hand()?.klamm(arguments)
+        self.cli()?.klamm(arguments)
     }
 
-    fn status_of(&self, group: &str) -> Result<Value> {
-        let data = self.data();
-        let data = data.to_str().context("the folder's path is not UTF-8")?;
-        let got = self.klamm(&["get", "groups", group, "--data-dir", data, "-o", "json"])?;
-        let got: Value = serde_json::from_str(&got).with_context(|| got.clone())?;
+    fn group_status(&self, group: &str) -> Result<Value> {
+        let data_dir = self.data_dir();
+        let data_dir = data_dir.to_str().context("the folder's path is not UTF-8")?;
+        let output = self.klamm(&["get", "groups", group, "--data-dir", data_dir, "-o", "json"])?;
+        let output: Value = serde_json::from_str(&output).with_context(|| output.clone())?;
         // One resource, or a list of one.
-        let one = got.get("items").and_then(|items| items.get(0)).or_else(|| got.get(0));
-        Ok(one.unwrap_or(&got)["status"].clone())
+        let resource = output.get("items").and_then(|items| items.get(0)).or_else(|| output.get(0));
+        Ok(resource.unwrap_or(&output)["status"].clone())
     }
 
-    fn resources(&self) -> PathBuf {
-        self.folder.path().join("resources.yaml")
+    fn resources_path(&self) -> PathBuf {
+        self.dir.path().join("resources.yaml")
     }
 
     /// What a person would write down for this story; `rewound` is a group with a reset.
-    fn yaml(&self, rewound: Option<&str>) -> String {
+    fn yaml(&self, reset_group: Option<&str>) -> String {
         let head = |kind: &str, name: &str| {
             format!(
                 "---\napiVersion: klamm.io/v1alpha1\nkind: {kind}\nmetadata: {{name: {name}}}\n"
@@ -278,7 +281,7 @@ impl Server {
         for group in &self.groups {
             text += &head("ConsumerGroup", group);
             text += "spec:\n  clusterRef: {name: shop}\n";
-            if rewound == Some(group) {
+            if reset_group == Some(group) {
                 text += "  reset: {token: once-more, to: {position: Earliest}}\n";
             }
         }
@@ -286,55 +289,55 @@ impl Server {
     }
 
     fn prepare(&self) -> Result<()> {
-        let folder = self.folder.path();
-        let Launch::Kafka { tools, control } = &self.launch else {
-            return Ok(fs::write(self.resources(), self.yaml(None))?);
+        let dir = self.dir.path();
+        let LaunchTarget::Kafka { tools, controller_port } = &self.launch else {
+            return Ok(fs::write(self.resources_path(), self.yaml(None))?);
         };
         let settings = format!(
             "process.roles=broker,controller\nnode.id=1\n\
-             controller.quorum.voters=1@127.0.0.1:{control}\n\
-             listeners=PLAINTEXT://{0},CONTROLLER://127.0.0.1:{control}\n\
+             controller.quorum.voters=1@127.0.0.1:{controller_port}\n\
+             listeners=PLAINTEXT://{0},CONTROLLER://127.0.0.1:{controller_port}\n\
              advertised.listeners=PLAINTEXT://{0}\ncontroller.listener.names=CONTROLLER\n\
              listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT\n\
              inter.broker.listener.name=PLAINTEXT\nlog.dirs={1}\n\
              offsets.topic.replication.factor=1\ngroup.initial.rebalance.delay.ms=1000\n",
             self.address(),
-            self.data().display(),
+            self.data_dir().display(),
         );
-        let file = self.settings();
+        let file = self.settings_path();
         fs::write(&file, settings)?;
         let file = file.to_str().context("the folder's path is not UTF-8")?;
         let format = ["format", "-t", "MkU3OEVBNTcwNTJENDM2Qg", "-c", file];
-        let said = tools.tool("kafka.tools.StorageTool", &format)?;
-        ensure!(self.data().exists(), "{}: {said}", folder.display());
+        let output = tools.run_tool("kafka.tools.StorageTool", &format)?;
+        ensure!(self.data_dir().exists(), "{}: {output}", dir.display());
         Ok(())
     }
 
-    fn settings(&self) -> PathBuf {
-        self.folder.path().join("server.properties")
+    fn settings_path(&self) -> PathBuf {
+        self.dir.path().join("server.properties")
     }
 
     fn command(&self) -> Command {
         match &self.launch {
-            Launch::Klamm { binary } => {
+            LaunchTarget::Klamm { binary } => {
                 let mut command = launch::isolated(binary);
-                command.arg("up").arg("--file").arg(self.resources());
-                command.arg("--data-dir").arg(self.data());
+                command.arg("up").arg("--file").arg(self.resources_path());
+                command.arg("--data-dir").arg(self.data_dir());
                 let first = format!("127.0.0.1:{}", self.port);
                 command.args(["--listen", &first, "--http", "off"]);
-                command.current_dir(self.folder.path());
+                command.current_dir(self.dir.path());
                 // Requests cross from shard to shard, on a small machine as well.
                 command.env("KLAMM_SHARDS", "2");
                 command.envs([("AWS_ACCESS_KEY_ID", OWNER.0), ("AWS_SECRET_ACCESS_KEY", OWNER.1)]);
                 command
             }
-            Launch::Kafka { .. } => {
+            LaunchTarget::Kafka { .. } => {
                 let mut command = Command::new("java");
-                let lib = cache::folder().unwrap_or_default();
+                let lib = cache::dir().unwrap_or_default();
                 let lib = lib.join(format!("kafka-{KAFKA_VERSION}/lib/*"));
                 command.args(["-Xmx512m", "-XX:+UseSerialGC", "-cp"]).arg(lib);
-                command.arg("kafka.Kafka").arg(self.settings());
-                command.current_dir(self.folder.path());
+                command.arg("kafka.Kafka").arg(self.settings_path());
+                command.current_dir(self.dir.path());
                 command
             }
         }
@@ -344,18 +347,18 @@ impl Server {
         for Topic { name, partitions } in &self.topics {
             match &self.launch {
                 // Declared in the YAML: they come by themselves.
-                Launch::Klamm { .. } => {
-                    let what = format!("topic {name} exists");
+                LaunchTarget::Klamm { .. } => {
+                    let description = format!("topic {name} exists");
                     let describe = ["topic", "describe", name];
-                    until(&what, READY_LIMIT, || Ok(self.klamm(&describe).ok()))?;
+                    wait_until(&description, READY_TIMEOUT, || Ok(self.klamm(&describe).ok()))?;
                 }
-                Launch::Kafka { tools, .. } => {
+                LaunchTarget::Kafka { tools, .. } => {
                     let (address, partitions) = (self.address(), partitions.to_string());
                     let server = ["--bootstrap-server", &address, "--create"];
                     let topic = ["--topic", name, "--partitions", &partitions];
                     let class = "org.apache.kafka.tools.TopicCommand";
-                    let said = tools.tool(class, &[server.as_slice(), &topic].concat())?;
-                    ensure!(said.contains("Created topic"), "{said}");
+                    let output = tools.run_tool(class, &[server.as_slice(), &topic].concat())?;
+                    ensure!(output.contains("Created topic"), "{output}");
                 }
             }
         }
@@ -363,75 +366,77 @@ impl Server {
     }
 }
 
-impl Venue for Server {
+impl ScenarioServer for Server {
     fn address(&self) -> String {
         self.address()
     }
 
-    fn notes(&self) -> String {
-        self.notes()
+    fn recent_output(&self) -> String {
+        self.recent_output()
     }
 
     fn rewind(&self, topic: &str, group: &str) -> Result<&'static str> {
         let address = self.address();
         match &self.launch {
-            Launch::Klamm { .. } => {
+            LaunchTarget::Klamm { .. } => {
                 let reset = ["group", "reset", group, "--to", "beginning", "--topic", topic];
                 self.klamm(&reset)?;
                 Ok("klamm group reset")
             }
-            Launch::Kafka { tools, .. } => {
+            LaunchTarget::Kafka { tools, .. } => {
                 let class = "org.apache.kafka.tools.consumer.group.ConsumerGroupCommand";
                 let reset = ["--bootstrap-server", &address, "--reset-offsets", "--to-earliest"];
-                let of = ["--execute", "--group", group, "--topic", topic];
-                let said = tools.tool(class, &[reset.as_slice(), of.as_slice()].concat())?;
-                ensure!(said.contains(group), "{said}");
+                let target = ["--execute", "--group", group, "--topic", topic];
+                let output =
+                    tools.run_tool(class, &[reset.as_slice(), target.as_slice()].concat())?;
+                ensure!(output.contains(group), "{output}");
                 Ok("kafka-consumer-groups.sh")
             }
         }
     }
 
     fn rewind_by_yaml(&self, group: &str) -> Result<Option<String>> {
-        if matches!(self.launch, Launch::Kafka { .. }) {
+        if matches!(self.launch, LaunchTarget::Kafka { .. }) {
             return Ok(None);
         }
-        fs::write(self.resources(), self.yaml(Some(group)))?;
-        let seen = until("the reset is complete", RESET_LIMIT, || {
-            let status = self.status_of(group)?;
+        fs::write(self.resources_path(), self.yaml(Some(group)))?;
+        let result = wait_until("the reset is complete", RESET_TIMEOUT, || {
+            let status = self.group_status(group)?;
             let phase = &status["lastReset"]["phase"];
             ensure!(phase != "Rejected", "the reset was rejected: {status}");
             Ok((phase == "Complete").then_some(status))
         });
-        let status = seen.with_context(|| self.notes())?;
+        let status = result.with_context(|| self.recent_output())?;
         Ok(Some(format!("{} partitions", status["lastReset"]["partitions"])))
     }
 
     /// Looks after the bucket as a person would, too: nothing there may be damaged, or for nobody.
-    fn until_tiered(&self, topic: &str, records: u64) -> Result<()> {
+    fn wait_until_tiered(&self, topic: &str, records: u64) -> Result<()> {
         if self.endpoint.is_none() {
             return Ok(());
         }
-        let alone = until("old records are in the bucket alone", READY_LIMIT, || {
+        let remote_only = wait_until("old records are in the bucket alone", READY_TIMEOUT, || {
             let status = self.klamm(&["tier", "status", topic, "-o", "json"])?;
-            let alone = serde_json::from_str::<Value>(&status)?["topics"][topic]["bucket"].as_u64();
-            Ok(alone.filter(|alone| *alone >= records))
+            let remote_only =
+                serde_json::from_str::<Value>(&status)?["topics"][topic]["bucket"].as_u64();
+            Ok(remote_only.filter(|remote_only| *remote_only >= records))
         })?;
-        println!("{alone} records are in the bucket alone");
+        println!("{remote_only} records are in the bucket alone");
         self.klamm(&["tier", "verify", topic])?;
-        let said = self.klamm(&["tier", "gc"])?;
-        ensure!(said.starts_with("removed 0 unreferenced objects"), "{said}");
+        let output = self.klamm(&["tier", "gc"])?;
+        ensure!(output.starts_with("removed 0 unreferenced objects"), "{output}");
         Ok(())
     }
 }
 
 /// Runs `klamm` against a server.
-pub struct Hand {
+pub struct KlammCli {
     binary: PathBuf,
     address: String,
-    data: PathBuf,
+    data_dir: PathBuf,
 }
 
-impl Hand {
+impl KlammCli {
     /// With these arguments; gives its output.
     ///
     /// # Errors
@@ -445,31 +450,31 @@ impl Hand {
     ///
     /// # Errors
     /// When that is refused.
-    pub fn broker(&self, action: &str, id: u16) -> Result<()> {
+    pub fn control_broker(&self, action: &str, id: u16) -> Result<()> {
         let mut command = launch::isolated(&self.binary);
-        command.args(["cluster", action, &id.to_string(), "--data-dir"]).arg(&self.data);
+        command.args(["cluster", action, &id.to_string(), "--data-dir"]).arg(&self.data_dir);
         cache::run(&mut command).map(drop)
     }
 
     /// Whether all brokers are up and in sync.
-    pub fn is_whole(&self) -> bool {
-        let said = self.klamm(&["cluster", "brokers", "-o", "json"]).unwrap_or_default();
-        let said: Value = serde_json::from_str(&said).unwrap_or_default();
-        let brokers = said.as_array().cloned().unwrap_or_default();
-        let is_well = |it: &Value| it["state"] == "up" && it["inSyncPercent"] == 100;
-        brokers.len() == self.address.split(',').count() && brokers.iter().all(is_well)
+    pub fn is_healthy(&self) -> bool {
+        let output = self.klamm(&["cluster", "brokers", "-o", "json"]).unwrap_or_default();
+        let output: Value = serde_json::from_str(&output).unwrap_or_default();
+        let brokers = output.as_array().cloned().unwrap_or_default();
+        let is_in_sync = |it: &Value| it["state"] == "up" && it["inSyncPercent"] == 100;
+        brokers.len() == self.address.split(',').count() && brokers.iter().all(is_in_sync)
     }
 }
 
 /// Whether whoever listens there answers ApiVersions without an error.
-fn answers(port: u16) -> bool {
-    let ask = || -> std::io::Result<[u8; 10]> {
+fn responds(port: u16) -> bool {
+    let exchange = || -> std::io::Result<[u8; 10]> {
         let mut connection = TcpStream::connect(("127.0.0.1", port))?;
         connection.set_read_timeout(Some(Duration::from_secs(2)))?;
         connection.write_all(API_VERSIONS)?;
-        let mut answer = [0; 10];
-        connection.read_exact(&mut answer)?;
-        Ok(answer)
+        let mut response = [0; 10];
+        connection.read_exact(&mut response)?;
+        Ok(response)
     };
-    ask().is_ok_and(|answer| answer[4..] == [0, 0, 0, 1, 0, 0])
+    exchange().is_ok_and(|response| response[4..] == [0, 0, 0, 1, 0, 0])
 }

@@ -10,7 +10,7 @@ use std::process::Command;
 use anyhow::{Context, Result, bail, ensure};
 
 use crate::cache::run;
-use crate::room;
+use crate::sandbox;
 
 /// What it needs beside root.
 pub const TOOLS: &[&str] = &["mkfs.ext4", "losetup", "fallocate", "df"];
@@ -20,7 +20,7 @@ const FILLER: &str = "filler";
 
 /// The disk, unmounted when dropped.
 pub struct Volume {
-    at: PathBuf,
+    mount_point: PathBuf,
 }
 
 impl Volume {
@@ -28,19 +28,19 @@ impl Volume {
     ///
     /// # Errors
     /// Outside of a room, or when the system refuses.
-    pub fn mount(at: &Path) -> Result<Self> {
-        ensure!(room::is_inside(), "a disk is mounted inside of a room only");
-        let image = at.with_extension("image");
+    pub fn mount(mount_point: &Path) -> Result<Self> {
+        ensure!(sandbox::is_inside(), "a disk is mounted inside of a room only");
+        let image = mount_point.with_extension("image");
         File::create(&image)?.set_len(BYTES)?;
         run(Command::new("mkfs.ext4").args(["-q", "-m", "0"]).arg(&image))?;
-        fs::create_dir(at)?;
-        run(Command::new("mount").args(["-o", "loop"]).arg(&image).arg(at))?;
-        Ok(Self { at: at.to_owned() })
+        fs::create_dir(mount_point)?;
+        run(Command::new("mount").args(["-o", "loop"]).arg(&image).arg(mount_point))?;
+        Ok(Self { mount_point: mount_point.to_owned() })
     }
 
     /// A folder on it for a broker's data.
-    pub fn data(&self) -> PathBuf {
-        self.at.join("data")
+    pub fn data_dir(&self) -> PathBuf {
+        self.mount_point.join("data")
     }
 
     /// Takes all the room that is left.
@@ -48,12 +48,13 @@ impl Volume {
     /// # Errors
     /// When that cannot be done.
     pub fn fill(&self) -> Result<()> {
-        let filler = self.at.join(FILLER);
-        let left = run(Command::new("df").args(["--output=avail", "-B1"]).arg(&self.at))?;
-        let left = left.lines().last().context("df says nothing")?.trim().to_owned();
-        if left != "0" {
+        let filler = self.mount_point.join(FILLER);
+        let available =
+            run(Command::new("df").args(["--output=avail", "-B1"]).arg(&self.mount_point))?;
+        let available = available.lines().last().context("df says nothing")?.trim().to_owned();
+        if available != "0" {
             // What is left meanwhile may be less than it was.
-            let _ = run(Command::new("fallocate").args(["-l", &left]).arg(&filler));
+            let _ = run(Command::new("fallocate").args(["-l", &available]).arg(&filler));
         }
         let mut file = OpenOptions::new().create(true).append(true).open(&filler)?;
         for _ in 0..BYTES / 4096 {
@@ -62,7 +63,7 @@ impl Volume {
                 return Ok(());
             }
         }
-        bail!("{} does not fill up", self.at.display())
+        bail!("{} does not fill up", self.mount_point.display())
     }
 
     /// Gives the room back.
@@ -70,13 +71,13 @@ impl Volume {
     /// # Errors
     /// When that cannot be done.
     pub fn free(&self) -> Result<()> {
-        Ok(fs::remove_file(self.at.join(FILLER))?)
+        Ok(fs::remove_file(self.mount_point.join(FILLER))?)
     }
 }
 
 impl Drop for Volume {
     fn drop(&mut self) {
         // Otherwise it goes with the room.
-        let _ = Command::new("umount").arg(&self.at).status();
+        let _ = Command::new("umount").arg(&self.mount_point).status();
     }
 }

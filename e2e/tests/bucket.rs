@@ -12,12 +12,12 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use bucket::{Abilities, connect, probe};
+use bucket::{Capabilities, connect, probe};
 use bytes::Bytes;
 use config::{Properties, Settings};
 use e2e::library::Library;
-use e2e::s3::{Fault, OWNER, Proxy, S3Server, STRANGER, TOOLS};
-use e2e::{cache, server, story};
+use e2e::s3::{Fault, OWNER, Proxy, S3Server, TOOLS, UNAUTHORIZED};
+use e2e::{cache, order_scenario, server};
 use world::bucket::{BucketError, Condition, PART_BYTES_MIN};
 use world::real::RealOptions;
 use world::{Bucket, World};
@@ -30,7 +30,7 @@ fn run<T>(test: impl Future<Output = T>) -> T {
     runtime.block_on(test)
 }
 
-fn text(path: &Path) -> String {
+fn path_string(path: &Path) -> String {
     path.to_str().unwrap().to_owned()
 }
 
@@ -42,13 +42,13 @@ async fn open(settings: &[(&str, &str)]) -> Arc<dyn Bucket> {
 }
 
 #[test]
-fn an_s3_server_keeps_the_promises_of_a_bucket() {
+fn s3_server_satisfies_the_bucket_contract() {
     if cache::is_skipped("the bucket on S3", TOOLS).unwrap() {
         return;
     }
     let server = S3Server::start(&["tier"], true).unwrap();
-    let keys = text(&server.keys("keys", OWNER).unwrap());
-    let (endpoint, [own, _]) = (server.endpoint(), server.authorities());
+    let keys = path_string(&server.write_credentials("keys", OWNER).unwrap());
+    let (endpoint, [server_ca, _]) = (server.endpoint(), server.ca_files());
     for (bucket, checksums) in
         [("s3://tier", "when_supported"), ("s3://tier/a/prefix", "when_required")]
     {
@@ -56,36 +56,36 @@ fn an_s3_server_keeps_the_promises_of_a_bucket() {
             let bucket = open(&[
                 ("klamm.tier.bucket", bucket),
                 ("klamm.tier.endpoint", &endpoint),
-                ("klamm.tier.ca.file", &text(&own)),
+                ("klamm.tier.ca.file", &path_string(&server_ca)),
                 ("klamm.tier.credentials.dir", &keys),
                 ("klamm.tier.checksum.mode", checksums),
             ])
             .await;
-            let dice = World::real(RealOptions::default()).dice;
-            assert_eq!(probe(&*bucket, &*dice).await, Ok(Abilities { conditions: true }));
+            let rng = World::real(RealOptions::default()).rng;
+            assert_eq!(probe(&*bucket, &*rng).await, Ok(Capabilities { conditional_writes: true }));
             suite::check(&*bucket, true).await;
         });
     }
 }
 
 #[test]
-fn what_is_wrong_is_told_with_its_remedy() {
+fn misconfiguration_is_reported_with_its_remedy() {
     if cache::is_skipped("wrong settings of S3", TOOLS).unwrap() {
         return;
     }
     let server = S3Server::start(&["tier"], true).unwrap();
     let plain = S3Server::start(&["tier"], false).unwrap();
-    let [own, other] = server.authorities().map(|path| text(&path));
-    let keys = |name, pair| text(&server.keys(name, pair).unwrap());
+    let [server_ca, other_ca] = server.ca_files().map(|path| path_string(&path));
+    let keys = |name, pair| path_string(&server.write_credentials(name, pair).unwrap());
     let owner = keys("owner", OWNER);
-    let right = [
+    let valid_settings = [
         ("klamm.tier.bucket", "s3://tier"),
         ("klamm.tier.endpoint", &server.endpoint()),
-        ("klamm.tier.ca.file", &own),
+        ("klamm.tier.ca.file", &server_ca),
         ("klamm.tier.credentials.dir", &owner),
     ];
-    let dead = format!("https://127.0.0.1:{}", server::free_port().unwrap());
-    for (key, value, told) in [
+    let closed_endpoint = format!("https://127.0.0.1:{}", server::free_port().unwrap());
+    for (key, value, expected) in [
         ("klamm.tier.bucket", "s3://tier", "all is well"),
         ("klamm.tier.bucket", "s3://tear", "has no bucket tear; hint: create it"),
         (
@@ -100,19 +100,19 @@ fn what_is_wrong_is_told_with_its_remedy() {
         ),
         (
             "klamm.tier.credentials.dir",
-            &keys("stranger", STRANGER),
+            &keys("stranger", UNAUTHORIZED),
             "does not permit s3:PutObject on the bucket tier: AccessDenied",
         ),
         ("klamm.tier.credentials.dir", &keys("empty", ("", "")), "the file is empty; hint: "),
         ("klamm.tier.credentials.dir", "/nowhere", "file not found; hint: "),
-        ("klamm.tier.ca.file", &other, "not signed by a trusted authority; hint: put"),
+        ("klamm.tier.ca.file", &other_ca, "not signed by a trusted authority; hint: put"),
         ("klamm.tier.ca.file", "/nowhere.pem", "hint: klamm.tier.ca.file must contain PEM"),
         (
             "klamm.tier.ca.file",
             &format!("{owner}/AWS_ACCESS_KEY_ID"),
             "contains no certificate; hint: ",
         ),
-        ("klamm.tier.endpoint", &dead, "refused; hint: start the store"),
+        ("klamm.tier.endpoint", &closed_endpoint, "refused; hint: start the store"),
         (
             "klamm.tier.endpoint",
             &server.endpoint().replace("127.0.0.1", "localhost"),
@@ -124,23 +124,23 @@ fn what_is_wrong_is_told_with_its_remedy() {
             "does not use TLS; hint: use http:// in klamm.tier.endpoint",
         ),
     ] {
-        let settings = right.map(|(k, v)| if k == key { (key, value) } else { (k, v) });
-        let found = run(async {
-            let dice = World::real(RealOptions::default()).dice;
-            probe(&*open(&settings).await, &*dice).await
+        let settings = valid_settings.map(|(k, v)| if k == key { (key, value) } else { (k, v) });
+        let outcome = run(async {
+            let rng = World::real(RealOptions::default()).rng;
+            probe(&*open(&settings).await, &*rng).await
         });
-        let found = found.map_or_else(|error| error.to_string(), |_| "all is well".to_owned());
-        assert!(found.contains(told), "{key}={value}: {found}");
+        let outcome = outcome.map_or_else(|error| error.to_string(), |_| "all is well".to_owned());
+        assert!(outcome.contains(expected), "{key}={value}: {outcome}");
     }
 }
 
 #[test]
-fn keys_that_are_replaced_are_used_from_then_on() {
+fn rotated_keys_take_effect() {
     if cache::is_skipped("rotated keys of S3", TOOLS).unwrap() {
         return;
     }
     let server = S3Server::start(&["tier"], false).unwrap();
-    let keys = text(&server.keys("keys", OWNER).unwrap());
+    let keys = path_string(&server.write_credentials("keys", OWNER).unwrap());
     run(async {
         let bucket = open(&[
             ("klamm.tier.bucket", "s3://tier"),
@@ -149,31 +149,31 @@ fn keys_that_are_replaced_are_used_from_then_on() {
         ])
         .await;
         bucket.list("", None, 1).await.unwrap();
-        server.keys("keys", ("nobody", "nothing")).unwrap();
+        server.write_credentials("keys", ("nobody", "nothing")).unwrap();
         assert!(matches!(bucket.list("", None, 1).await, Err(BucketError::Refused(_))));
-        server.keys("keys", OWNER).unwrap();
+        server.write_credentials("keys", OWNER).unwrap();
         bucket.list("", None, 1).await.unwrap();
     });
 }
 
 #[test]
-fn a_store_in_trouble_is_asked_again_and_never_misunderstood() {
+fn store_faults_are_retried_and_never_misinterpreted() {
     if cache::is_skipped("S3 in trouble", TOOLS).unwrap() {
         return;
     }
     let server = S3Server::start(&["tier"], false).unwrap();
     let proxy = Proxy::start(Ipv4Addr::LOCALHOST.into(), server.address()).unwrap();
-    let keys = text(&server.keys("keys", OWNER).unwrap());
+    let keys = path_string(&server.write_credentials("keys", OWNER).unwrap());
     // The next requests whose first line has this in it suffer this.
-    let next = |count: usize, of: &'static str, fault: Fault| {
-        let mut left = count;
+    let inject_next = |count: usize, pattern: &'static str, fault: Fault| {
+        let mut remaining = count;
         proxy.inject(move |line| {
-            let suffers = left > 0 && line.contains(of);
-            left -= usize::from(suffers);
-            suffers.then_some(fault)
+            let is_affected = remaining > 0 && line.contains(pattern);
+            remaining -= usize::from(is_affected);
+            is_affected.then_some(fault)
         });
     };
-    let bytes = |text: &'static str| Bytes::from_static(text.as_bytes());
+    let bytes = |path_string: &'static str| Bytes::from_static(path_string.as_bytes());
     run(async {
         let bucket = open(&[
             ("klamm.tier.bucket", "s3://tier"),
@@ -183,55 +183,55 @@ fn a_store_in_trouble_is_asked_again_and_never_misunderstood() {
         .await;
 
         // What may be done twice is tried again, but not for ever.
-        next(2, "PUT", Fault::Status(503));
+        inject_next(2, "PUT", Fault::Status(503));
         bucket.put("a", bytes("one"), Condition::None).await.unwrap();
-        next(1, "PUT", Fault::Lost);
+        inject_next(1, "PUT", Fault::LostResponse);
         bucket.put("a", bytes("two"), Condition::None).await.unwrap();
-        next(usize::MAX, "GET", Fault::Status(500));
-        let down = bucket.get("a").await;
-        assert!(matches!(down, Err(BucketError::Unavailable(_))), "{down:?}");
+        inject_next(usize::MAX, "GET", Fault::Status(500));
+        let unavailable = bucket.get("a").await;
+        assert!(matches!(unavailable, Err(BucketError::Unavailable(_))), "{unavailable:?}");
 
         // Half an answer is none.
-        next(1, "GET", Fault::Cut);
-        let cut = bucket.get("a").await;
-        assert!(cut.is_err() || cut.unwrap().bytes == bytes("two"));
+        inject_next(1, "GET", Fault::TruncatedResponse);
+        let truncated = bucket.get("a").await;
+        assert!(truncated.is_err() || truncated.unwrap().bytes == bytes("two"));
         assert_eq!(bucket.get("a").await.unwrap().bytes, bytes("two"));
 
         // A conditional write that may have happened is not one that came too late.
-        next(1, "PUT", Fault::Lost);
+        inject_next(1, "PUT", Fault::LostResponse);
         let lost = bucket.put("b", bytes("mine"), Condition::Absent).await;
         assert!(matches!(lost, Err(BucketError::Unavailable(_))), "{lost:?}");
         assert_eq!(bucket.get("b").await.unwrap().bytes, bytes("mine"));
 
         // A store that refuses conditions is as one that passes over them.
-        next(1, "PUT", Fault::Status(501));
+        inject_next(1, "PUT", Fault::Status(501));
         bucket.put("b", bytes("yours"), Condition::Absent).await.unwrap();
         assert_eq!(bucket.get("b").await.unwrap().bytes, bytes("yours"));
 
         // A large object is whole although nobody said so.
         let part = Bytes::from(vec![7; PART_BYTES_MIN]);
         let mut upload = bucket.upload("c");
-        next(1, "partNumber=1", Fault::Lost);
-        upload.add(part.clone()).await.unwrap();
-        next(1, "POST", Fault::Lost);
+        inject_next(1, "partNumber=1", Fault::LostResponse);
+        upload.add_part(part.clone()).await.unwrap();
+        inject_next(1, "POST", Fault::LostResponse);
         upload.finish(bytes("end")).await.unwrap();
         assert!(bucket.get("c").await.unwrap().bytes == [&part[..], b"end"].concat());
 
         // A list may be old.
-        next(0, "", Fault::Stale);
+        inject_next(0, "", Fault::StaleList);
         let before = bucket.list("", None, 10).await.unwrap();
         bucket.put("d", bytes("x"), Condition::None).await.unwrap();
-        next(1, "GET", Fault::Stale);
+        inject_next(1, "GET", Fault::StaleList);
         assert_eq!(bucket.list("", None, 10).await.unwrap(), before);
         assert_eq!(bucket.list("", None, 10).await.unwrap(), ["a", "b", "c", "d"]);
 
         // Behaviour of particular stores.
-        next(1, "GET", Fault::EmptyPage);
+        inject_next(1, "GET", Fault::EmptyPage);
         assert_eq!(bucket.list("", None, 10).await.unwrap(), ["a", "b", "c", "d"]);
-        next(1, "GET", Fault::RepeatsMarker);
+        inject_next(1, "GET", Fault::RepeatsMarker);
         assert_eq!(bucket.list("", Some("d"), 10).await.unwrap(), [""; 0]);
-        next(4, "PUT", Fault::RejectsQuotedTag);
-        let current = Condition::Tag(bucket.get("d").await.unwrap().tag);
+        inject_next(4, "PUT", Fault::RejectsQuotedTag);
+        let current = Condition::Tag(bucket.get("d").await.unwrap().etag);
         bucket.put("d", bytes("y"), current.clone()).await.unwrap();
         assert!(matches!(
             bucket.put("d", bytes("z"), current).await,
@@ -239,25 +239,25 @@ fn a_store_in_trouble_is_asked_again_and_never_misunderstood() {
         ));
 
         // Who does not wait any more does not hold up others.
-        next(1, "GET", Fault::Slow(Duration::from_secs(5)));
-        let begun = Instant::now();
-        let waited = tokio::time::timeout(Duration::from_millis(300), bucket.get("a")).await;
-        assert!(waited.is_err());
+        inject_next(1, "GET", Fault::Slow(Duration::from_secs(5)));
+        let started_at = Instant::now();
+        let result = tokio::time::timeout(Duration::from_millis(300), bucket.get("a")).await;
+        assert!(result.is_err());
         bucket.get("a").await.unwrap();
-        assert!(!cache::checks_time_limits() || begun.elapsed() < Duration::from_secs(4));
+        assert!(!cache::checks_time_limits() || started_at.elapsed() < Duration::from_secs(4));
     });
 }
 
 /// By `klamm up`, whose topics keep a byte on disk.
 #[test]
-fn the_order_story_is_the_same_with_its_records_in_a_bucket() {
+fn order_scenario_passes_with_its_records_in_a_bucket() {
     for library in [Library::Java, Library::Python, Library::FranzGo] {
         let suite = format!("the story of {} with a bucket", library.name());
         if cache::is_skipped(&suite, &[library.tools(), TOOLS].concat()).unwrap() {
             continue;
         }
         let store = S3Server::start(&[server::BUCKET], false).unwrap();
-        let failures = story::tell(library, 1, Some(&store)).unwrap();
+        let failures = order_scenario::run(library, 1, Some(&store)).unwrap();
         assert!(failures.is_empty(), "{suite}:\n{}", failures.join("\n"));
     }
 }

@@ -5,75 +5,75 @@
 
 use e2e::cluster::Cluster;
 use e2e::library::{self, Library};
-use e2e::{cache, story};
+use e2e::{cache, order_scenario};
 
-fn tell(library: Library, brokers: u16) {
+fn run_scenario(library: Library, brokers: u16) {
     let suite = format!("the story of {} with {brokers} brokers", library.name());
     if cache::is_skipped(&suite, library.tools()).unwrap() {
         return;
     }
-    let failures = story::tell(library, brokers, None).unwrap();
+    let failures = order_scenario::run(library, brokers, None).unwrap();
     assert!(failures.is_empty(), "{suite}:\n{}", failures.join("\n"));
 }
 
 #[test]
-fn kafka_go_tells_the_story() {
-    tell(Library::KafkaGo, 1);
+fn kafka_go_passes_the_order_scenario() {
+    run_scenario(Library::KafkaGo, 1);
 }
 
 #[test]
-fn kafka_go_tells_the_story_while_brokers_are_killed() {
-    tell(Library::KafkaGo, 3);
+fn kafka_go_passes_the_order_scenario_while_brokers_are_killed() {
+    run_scenario(Library::KafkaGo, 3);
 }
 
 #[test]
-fn franz_go_tells_the_story() {
-    tell(Library::FranzGo, 1);
+fn franz_go_passes_the_order_scenario() {
+    run_scenario(Library::FranzGo, 1);
 }
 
 #[test]
-fn franz_go_tells_the_story_while_brokers_are_killed() {
-    tell(Library::FranzGo, 3);
+fn franz_go_passes_the_order_scenario_while_brokers_are_killed() {
+    run_scenario(Library::FranzGo, 3);
 }
 
 #[test]
-fn java_tells_the_story() {
-    tell(Library::Java, 1);
+fn java_passes_the_order_scenario() {
+    run_scenario(Library::Java, 1);
 }
 
 #[test]
-fn java_tells_the_story_while_brokers_are_killed() {
-    tell(Library::Java, 3);
+fn java_passes_the_order_scenario_while_brokers_are_killed() {
+    run_scenario(Library::Java, 3);
 }
 
 #[test]
-fn python_tells_the_story() {
-    tell(Library::Python, 1);
+fn python_passes_the_order_scenario() {
+    run_scenario(Library::Python, 1);
 }
 
 #[test]
-fn python_tells_the_story_while_brokers_are_killed() {
-    tell(Library::Python, 3);
+fn python_passes_the_order_scenario_while_brokers_are_killed() {
+    run_scenario(Library::Python, 3);
 }
 
 #[test]
-fn node_tells_the_story() {
-    tell(Library::Node, 1);
+fn node_passes_the_order_scenario() {
+    run_scenario(Library::Node, 1);
 }
 
 #[test]
-fn node_tells_the_story_while_brokers_are_killed() {
-    tell(Library::Node, 3);
+fn node_passes_the_order_scenario_while_brokers_are_killed() {
+    run_scenario(Library::Node, 3);
 }
 
 #[test]
-fn kcat_tells_the_story() {
-    tell(Library::Kcat, 1);
+fn kcat_passes_the_order_scenario() {
+    run_scenario(Library::Kcat, 1);
 }
 
 #[test]
-fn kcat_tells_the_story_while_brokers_are_killed() {
-    tell(Library::Kcat, 3);
+fn kcat_passes_the_order_scenario_while_brokers_are_killed() {
+    run_scenario(Library::Kcat, 3);
 }
 
 #[test]

@@ -13,10 +13,11 @@ use e2e::cache;
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
 
 fn check(verb: &str, argument: impl AsRef<std::ffi::OsStr>) -> Result<String> {
-    let built = cache::built("ecosystem", &Path::new(ROOT).join("e2e/ecosystem"), |dir| {
-        cache::run(Command::new("go").args(["build", "-trimpath"]).current_dir(dir)).map(drop)
-    })?;
-    cache::run(Command::new(built.join("ecosystem")).arg(verb).arg(argument))
+    let build_dir =
+        cache::build_cached("ecosystem", &Path::new(ROOT).join("e2e/ecosystem"), |dir| {
+            cache::run(Command::new("go").args(["build", "-trimpath"]).current_dir(dir)).map(drop)
+        })?;
+    cache::run(Command::new(build_dir.join("ecosystem")).arg(verb).arg(argument))
 }
 
 #[test]

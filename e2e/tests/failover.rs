@@ -22,16 +22,16 @@ use e2e::event::Event;
 use e2e::library::Library;
 use e2e::load::Load;
 use e2e::order::Order;
-use e2e::process::until;
+use e2e::process::wait_until;
 
 const TOPIC: &str = "order-placed";
 const PARTITIONS: i32 = 12;
-const LIMIT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// How long the load runs before a broker goes, and after it.
-const STRETCH: Duration = Duration::from_secs(2);
+const LOAD_TIME: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Copy, Debug)]
-enum Farewell {
+enum StopKind {
     Killed,
     Stopped,
 }
@@ -39,15 +39,15 @@ enum Farewell {
 /// The longest time after `from` in which one of `partitions` acknowledged nothing; `None` until all
 /// of them have acknowledged something a second later.
 fn gap(load: &Load, from: Instant, partitions: &BTreeSet<i32>) -> Option<Duration> {
-    load.producer().look(|events| {
+    load.producer().with_events(|events| {
         let mut last: BTreeMap<i32, Instant> = partitions.iter().map(|id| (*id, from)).collect();
         let mut longest = Duration::ZERO;
-        for heard in events.iter().filter(|heard| heard.at > from) {
-            if let Event::Acked { partition, .. } = heard.event
+        for timed in events.iter().filter(|timed| timed.at > from) {
+            if let Event::Acked { partition, .. } = timed.event
                 && let Some(last) = last.get_mut(&partition)
             {
-                longest = longest.max(heard.at - *last);
-                *last = heard.at;
+                longest = longest.max(timed.at - *last);
+                *last = timed.at;
             }
         }
         let later = from + Duration::from_secs(1);
@@ -56,7 +56,7 @@ fn gap(load: &Load, from: Instant, partitions: &BTreeSet<i32>) -> Option<Duratio
 }
 
 #[test]
-fn nothing_acknowledged_is_lost_while_brokers_go_and_come() -> Result<()> {
+fn no_acknowledged_record_is_lost_across_broker_restarts() -> Result<()> {
     if cache::is_skipped("failover", Library::FranzGo.tools())? {
         return Ok(());
     }
@@ -66,69 +66,71 @@ fn nothing_acknowledged_is_lost_while_brokers_go_and_come() -> Result<()> {
     };
     let mut cluster = Cluster::start(3, &["offsets.topic.num.partitions=3"])?;
     cluster.create_topic(TOPIC, PARTITIONS)?;
-    cluster.settle(TOPIC)?;
+    cluster.wait_until_in_sync(TOPIC)?;
     let program = Library::FranzGo.build()?;
     // Without a key: the client picks partitions, all of them over time.
-    let mut load = Load::begin(program, &cluster.bootstrap(), TOPIC, Order::page_view)?;
-    load.go_on_for(STRETCH)?;
+    let mut load = Load::start(program, &cluster.bootstrap(), TOPIC, Order::page_view)?;
+    load.send_for(LOAD_TIME)?;
     let mut gaps = Vec::new();
     for number in 0..count {
         let victim = cluster.ids()[number % 3];
-        let farewell = if number % 3 == 2 { Farewell::Stopped } else { Farewell::Killed };
-        let places = cluster.settle(TOPIC)?;
-        let led = (0..).zip(&places).filter(|(_, place)| place.leader == victim);
+        let stop_kind = if number % 3 == 2 { StopKind::Stopped } else { StopKind::Killed };
+        let states = cluster.wait_until_in_sync(TOPIC)?;
+        let led = (0..).zip(&states).filter(|(_, state)| state.leader == victim);
         let led: BTreeSet<i32> = led.map(|(partition, _)| partition).collect();
-        load.go_on_for(STRETCH)?;
-        let gone = match farewell {
-            Farewell::Killed => cluster.kill(victim)?,
-            Farewell::Stopped => cluster.ask_to_stop(victim)?,
+        load.send_for(LOAD_TIME)?;
+        let stopped_at = match stop_kind {
+            StopKind::Killed => cluster.kill(victim)?,
+            StopKind::Stopped => cluster.terminate(victim)?,
         };
-        load.go_on_for(STRETCH)?;
-        until("every partition acknowledges again", LIMIT, || {
-            load.go_on_for(Duration::from_millis(50))?;
-            Ok(gap(&load, gone, &led))
+        load.send_for(LOAD_TIME)?;
+        wait_until("every partition acknowledges again", TIMEOUT, || {
+            load.send_for(Duration::from_millis(50))?;
+            Ok(gap(&load, stopped_at, &led))
         })
-        .with_context(|| format!("{}{}", load.producer().notes(), cluster.notes()))?;
-        let longest = gap(&load, gone, &led).unwrap_or_default();
+        .with_context(|| {
+            format!("{}{}", load.producer().recent_output(), cluster.recent_output())
+        })?;
+        let longest = gap(&load, stopped_at, &led).unwrap_or_default();
         println!(
-            "{}: broker {victim} {farewell:?}, {} partitions, gap {longest:.2?}",
+            "{}: broker {victim} {stop_kind:?}, {} partitions, gap {longest:.2?}",
             number + 1,
             led.len()
         );
         gaps.push(longest);
-        if matches!(farewell, Farewell::Stopped) {
-            cluster.wait_for_end(victim)?;
+        if matches!(stop_kind, StopKind::Stopped) {
+            cluster.wait_for_exit(victim)?;
         }
         cluster.start_broker(victim)?;
         cluster.wait_until_ready(victim)?;
     }
-    cluster.settle(TOPIC)?;
-    let counted = load.end().with_context(|| cluster.notes())?;
+    cluster.wait_until_in_sync(TOPIC)?;
+    let summary = load.finish().with_context(|| cluster.recent_output())?;
     gaps.sort();
     println!(
-        "{counted} orders, none lost, duplicated or reordered; worst gap {:.2?}",
+        "{summary} orders, none lost, duplicated or reordered; worst gap {:.2?}",
         gaps[gaps.len() - 1]
     );
     Ok(())
 }
 
 #[test]
-fn a_broker_that_does_not_serve_yet_is_as_good_as_not_there() -> Result<()> {
+fn unregistered_broker_resets_connections() -> Result<()> {
     let mut cluster = Cluster::start(3, &[])?;
     for id in cluster.ids() {
         cluster.kill(id)?;
     }
     // Alone it cannot register.
     cluster.start_broker(1)?;
-    let refused = until("its listener is open", LIMIT, || {
-        let told = cluster.places_by(1, TOPIC);
-        let error = told.err().context("it answers")?;
+    let error_kind = wait_until("its listener is open", TIMEOUT, || {
+        let result = cluster.partition_states(1, TOPIC);
+        let error = result.err().context("it answers")?;
         let kind = error.downcast_ref::<std::io::Error>().map(std::io::Error::kind);
         Ok(kind.filter(|kind| *kind != ErrorKind::ConnectionRefused))
     })?;
     // At an end in order, franz-go would not try again.
-    ensure!(refused == ErrorKind::ConnectionReset, "{refused:?}");
+    ensure!(error_kind == ErrorKind::ConnectionReset, "{error_kind:?}");
     // It can be stopped all the same.
-    cluster.ask_to_stop(1)?;
-    cluster.wait_for_end(1)
+    cluster.terminate(1)?;
+    cluster.wait_for_exit(1)
 }

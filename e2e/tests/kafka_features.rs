@@ -15,40 +15,43 @@ impl Tool<'_> {
     fn run(&self, line: &str) -> Result<String> {
         let mut arguments = vec!["--bootstrap-server", &self.address];
         arguments.extend(line.split(' '));
-        self.kafka.tool("org.apache.kafka.tools.FeatureCommand", &arguments)
+        self.kafka.run_tool("org.apache.kafka.tools.FeatureCommand", &arguments)
     }
 
     /// The line about our feature.
     fn finalized(&self) -> Result<String> {
-        let said = self.run("describe")?;
-        let line = said.lines().find(|line| line.contains(FEATURE)).map(str::to_owned);
-        line.ok_or_else(|| anyhow::anyhow!("it is not shown: {said}"))
+        let output = self.run("describe")?;
+        let line = output.lines().find(|line| line.contains(FEATURE)).map(str::to_owned);
+        line.ok_or_else(|| anyhow::anyhow!("it is not shown: {output}"))
     }
 }
 
 #[test]
-fn kafkas_tool_shows_lowers_and_raises_a_level() -> Result<()> {
+fn kafka_features_describes_downgrades_and_upgrades_a_level() -> Result<()> {
     if is_control() {
         return Ok(());
     }
     let Some(kafka) = Kafka::find()? else { return Ok(()) };
     let server = Server::start(&[])?;
     let tool = Tool { kafka: &kafka, address: server.address() };
-    let shown = tool.finalized()?;
-    for what in ["SupportedMinVersion: 1", "SupportedMaxVersion: 5", "FinalizedVersionLevel: 5"] {
-        ensure!(shown.contains(what), "{what}: {shown}");
+    let described = tool.finalized()?;
+    for field in ["SupportedMinVersion: 1", "SupportedMaxVersion: 5", "FinalizedVersionLevel: 5"] {
+        ensure!(described.contains(field), "{field}: {described}");
     }
-    for (line, says, level) in [
+    for (line, expected, level) in [
         (format!("downgrade --feature {FEATURE}=1 --dry-run"), "can be downgraded to 1", 5),
         (format!("downgrade --feature {FEATURE}=1"), "was downgraded to 1", 1),
         (format!("upgrade --feature {FEATURE}=6"), "supports levels 1 to 5", 1),
         (format!("upgrade --feature {FEATURE}=2"), "was upgraded to 2", 2),
         ("upgrade --feature no.such.feature=1".to_owned(), "unknown feature", 2),
     ] {
-        let said = tool.run(&line)?;
-        ensure!(said.contains(says), "{line}: {said}");
-        let shown = tool.finalized()?;
-        ensure!(shown.contains(&format!("FinalizedVersionLevel: {level}")), "{line}: {shown}");
+        let output = tool.run(&line)?;
+        ensure!(output.contains(expected), "{line}: {output}");
+        let described = tool.finalized()?;
+        ensure!(
+            described.contains(&format!("FinalizedVersionLevel: {level}")),
+            "{line}: {described}"
+        );
     }
     Ok(())
 }

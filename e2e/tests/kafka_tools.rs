@@ -14,14 +14,14 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use e2e::cluster::Cluster;
 use e2e::kafka::Kafka;
-use e2e::process::until;
+use e2e::process::wait_until;
 
 const TOPICS: &str = "org.apache.kafka.tools.TopicCommand";
 const REASSIGN: &str = "org.apache.kafka.tools.reassign.ReassignPartitionsCommand";
 const ELECT: &str = "org.apache.kafka.tools.LeaderElectionCommand";
 const QUORUM: &str = "org.apache.kafka.tools.MetadataQuorumCommand";
 const TOPIC: &str = "order-placed";
-const LIMIT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Kafka's tools and who they talk to.
 struct Tools {
@@ -40,9 +40,9 @@ impl Tools {
     fn run(&self, class: &str, arguments: &[&str]) -> Result<String> {
         let bootstrap = self.cluster.bootstrap();
         let server = ["--bootstrap-server", &bootstrap];
-        let said = self.kafka.tool(class, &[&server, arguments].concat())?;
-        println!("{class} {arguments:?}\n{said}");
-        Ok(said)
+        let output = self.kafka.run_tool(class, &[&server, arguments].concat())?;
+        println!("{class} {arguments:?}\n{output}");
+        Ok(output)
     }
 
     /// A file to be named to a tool.
@@ -53,23 +53,25 @@ impl Tools {
     }
 
     /// What `kafka-topics --describe` says of each partition: its fields by their names.
-    fn described(&self) -> Result<Vec<Described>> {
-        let said = self.run(TOPICS, &["--describe", "--topic", TOPIC])?;
-        let lines = said.lines().filter(|line| line.contains("\tPartition: "));
-        lines.map(|line| Described::read(line).with_context(|| line.to_owned())).collect()
+    fn describe_partitions(&self) -> Result<Vec<PartitionDescription>> {
+        let output = self.run(TOPICS, &["--describe", "--topic", TOPIC])?;
+        let lines = output.lines().filter(|line| line.contains("\tPartition: "));
+        lines
+            .map(|line| PartitionDescription::parse(line).with_context(|| line.to_owned()))
+            .collect()
     }
 }
 
 /// A line of `kafka-topics --describe`.
 #[derive(Debug, PartialEq, Eq)]
-struct Described {
+struct PartitionDescription {
     leader: String,
     replicas: Vec<String>,
     isr: BTreeSet<String>,
 }
 
-impl Described {
-    fn read(line: &str) -> Option<Self> {
+impl PartitionDescription {
+    fn parse(line: &str) -> Option<Self> {
         let field = |name: &str| {
             let text = line.split('\t').find_map(|part| part.trim().strip_prefix(name))?;
             Some(text.trim().to_owned())
@@ -91,13 +93,13 @@ fn kafka_topics_creates_describes_grows_and_deletes() {
 }
 
 fn topics(tools: &Tools) -> Result<()> {
-    let shape = ["--partitions", "6", "--replication-factor", "3"];
+    let layout = ["--partitions", "6", "--replication-factor", "3"];
     let setting = ["--config", "min.insync.replicas=2"];
     let create = ["--create", "--topic", TOPIC];
-    let said = tools.run(TOPICS, &[create.as_slice(), &shape, &setting].concat())?;
-    ensure!(said.contains(&format!("Created topic {TOPIC}")), "{said}");
-    tools.cluster.settle(TOPIC)?;
-    let partitions = tools.described()?;
+    let output = tools.run(TOPICS, &[create.as_slice(), &layout, &setting].concat())?;
+    ensure!(output.contains(&format!("Created topic {TOPIC}")), "{output}");
+    tools.cluster.wait_until_in_sync(TOPIC)?;
+    let partitions = tools.describe_partitions()?;
     ensure!(partitions.len() == 6, "{partitions:?}");
     for partition in &partitions {
         ensure!(partition.replicas.len() == 3 && partition.isr.len() == 3, "{partition:?}");
@@ -105,21 +107,21 @@ fn topics(tools: &Tools) -> Result<()> {
     }
     let leaders: BTreeSet<&String> = partitions.iter().map(|it| &it.leader).collect();
     ensure!(leaders.len() == 3, "{partitions:?}");
-    let said = tools.run(TOPICS, &["--describe", "--topic", TOPIC])?;
-    ensure!(said.contains("min.insync.replicas=2"), "{said}");
-    let said = tools.run(TOPICS, &["--describe", "--under-replicated-partitions"])?;
-    ensure!(!said.contains(TOPIC), "{said}");
+    let output = tools.run(TOPICS, &["--describe", "--topic", TOPIC])?;
+    ensure!(output.contains("min.insync.replicas=2"), "{output}");
+    let output = tools.run(TOPICS, &["--describe", "--under-replicated-partitions"])?;
+    ensure!(!output.contains(TOPIC), "{output}");
 
     tools.run(TOPICS, &["--alter", "--topic", TOPIC, "--partitions", "9"])?;
-    ensure!(tools.described()?.len() == 9);
-    let said = tools.run(TOPICS, &["--alter", "--topic", TOPIC, "--partitions", "4"])?;
-    ensure!(said.contains("InvalidPartitionsException"), "{said}");
-    let said = tools.run(TOPICS, &[create.as_slice(), &shape].concat())?;
-    ensure!(said.contains("TopicExistsException"), "{said}");
+    ensure!(tools.describe_partitions()?.len() == 9);
+    let output = tools.run(TOPICS, &["--alter", "--topic", TOPIC, "--partitions", "4"])?;
+    ensure!(output.contains("InvalidPartitionsException"), "{output}");
+    let output = tools.run(TOPICS, &[create.as_slice(), &layout].concat())?;
+    ensure!(output.contains("TopicExistsException"), "{output}");
 
     tools.run(TOPICS, &["--delete", "--topic", TOPIC])?;
-    let said = tools.run(TOPICS, &["--list"])?;
-    ensure!(!said.contains(TOPIC), "{said}");
+    let output = tools.run(TOPICS, &["--list"])?;
+    ensure!(!output.contains(TOPIC), "{output}");
     Ok(())
 }
 
@@ -135,8 +137,8 @@ fn reassignments(tools: &Tools) -> Result<()> {
     let topics = format!(r#"{{"version":1,"topics":[{{"topic":"{TOPIC}"}}]}}"#);
     let topics = tools.file("topics.json", &topics)?;
     let generate = ["--generate", "--topics-to-move-json-file", &topics, "--broker-list", "1,2,3"];
-    let said = tools.run(REASSIGN, &generate)?;
-    ensure!(said.contains("Proposed partition reassignment configuration"), "{said}");
+    let output = tools.run(REASSIGN, &generate)?;
+    ensure!(output.contains("Proposed partition reassignment configuration"), "{output}");
 
     let moves = [[3, 1].as_slice(), &[2, 3], &[1, 2, 3]];
     let moves: Vec<String> = (0..)
@@ -147,73 +149,82 @@ fn reassignments(tools: &Tools) -> Result<()> {
         .collect();
     let plan = format!(r#"{{"version":1,"partitions":[{}]}}"#, moves.join(","));
     let plan = tools.file("plan.json", &plan)?;
-    let said = tools.run(REASSIGN, &["--execute", "--reassignment-json-file", &plan])?;
-    ensure!(said.contains("Successfully started partition reassignments"), "{said}");
-    until("the moves are complete", LIMIT, || {
+    let output = tools.run(REASSIGN, &["--execute", "--reassignment-json-file", &plan])?;
+    ensure!(output.contains("Successfully started partition reassignments"), "{output}");
+    wait_until("the moves are complete", TIMEOUT, || {
         let verify = ["--verify", "--reassignment-json-file", &plan];
-        let said = tools.run(REASSIGN, &verify)?;
-        Ok((said.matches("is completed").count() == 3).then_some(()))
+        let output = tools.run(REASSIGN, &verify)?;
+        Ok((output.matches("is completed").count() == 3).then_some(()))
     })?;
-    let said = tools.run(REASSIGN, &["--list"])?;
-    ensure!(said.contains("No partition reassignments found"), "{said}");
-    let found: Vec<Vec<String>> = tools.described()?.into_iter().map(|it| it.replicas).collect();
-    ensure!(found == [vec!["3", "1"], vec!["2", "3"], vec!["1", "2", "3"]], "{found:?}");
+    let output = tools.run(REASSIGN, &["--list"])?;
+    ensure!(output.contains("No partition reassignments found"), "{output}");
+    let replicas: Vec<Vec<String>> =
+        tools.describe_partitions()?.into_iter().map(|it| it.replicas).collect();
+    ensure!(replicas == [vec!["3", "1"], vec!["2", "3"], vec!["1", "2", "3"]], "{replicas:?}");
     Ok(())
 }
 
 #[test]
-fn kafka_leader_election_gives_preferred_replicas_their_partitions_back() {
+fn kafka_leader_election_restores_preferred_leaders() {
     let Some(mut tools) = Tools::start().unwrap() else { return };
     elections(&mut tools).unwrap();
 }
 
 fn elections(tools: &mut Tools) -> Result<()> {
     tools.cluster.create_topic(TOPIC, 6)?;
-    tools.cluster.settle(TOPIC)?;
+    tools.cluster.wait_until_in_sync(TOPIC)?;
     tools.cluster.kill(2)?;
-    let elsewhere = |partition: &Described| partition.leader != partition.replicas[0];
-    until("others lead", LIMIT, || {
-        let partitions = tools.described()?;
+    let is_not_preferred =
+        |partition: &PartitionDescription| partition.leader != partition.replicas[0];
+    wait_until("others lead", TIMEOUT, || {
+        let partitions = tools.describe_partitions()?;
         Ok(partitions.iter().all(|it| it.leader != "2" && it.isr.len() == 2).then_some(()))
     })?;
-    let said = tools.run(TOPICS, &["--describe", "--under-replicated-partitions"])?;
-    ensure!(said.matches("\tPartition: ").count() == 6, "{said}");
+    let output = tools.run(TOPICS, &["--describe", "--under-replicated-partitions"])?;
+    ensure!(output.matches("\tPartition: ").count() == 6, "{output}");
     tools.cluster.start_broker(2)?;
     tools.cluster.wait_until_ready(2)?;
-    tools.cluster.settle(TOPIC)?;
-    ensure!(tools.described()?.iter().any(elsewhere), "nothing is to be given back");
+    tools.cluster.wait_until_in_sync(TOPIC)?;
+    ensure!(
+        tools.describe_partitions()?.iter().any(is_not_preferred),
+        "nothing is to be given back"
+    );
 
     let all = ["--election-type", "preferred", "--all-topic-partitions"];
-    let said = tools.run(ELECT, &all)?;
-    ensure!(said.contains("Successfully completed leader election (PREFERRED)"), "{said}");
-    ensure!(!tools.described()?.iter().any(elsewhere), "{:?}", tools.described()?);
-    let one = ["--election-type", "preferred", "--topic", TOPIC, "--partition", "0"];
-    let said = tools.run(ELECT, &one)?;
-    ensure!(said.contains("Valid replica already elected"), "{said}");
+    let output = tools.run(ELECT, &all)?;
+    ensure!(output.contains("Successfully completed leader election (PREFERRED)"), "{output}");
+    ensure!(
+        !tools.describe_partitions()?.iter().any(is_not_preferred),
+        "{:?}",
+        tools.describe_partitions()?
+    );
+    let one_partition = ["--election-type", "preferred", "--topic", TOPIC, "--partition", "0"];
+    let output = tools.run(ELECT, &one_partition)?;
+    ensure!(output.contains("Valid replica already elected"), "{output}");
     Ok(())
 }
 
 #[test]
-fn kafka_metadata_quorum_tells_who_leads_and_who_follows() {
+fn kafka_metadata_quorum_lists_leader_and_followers() {
     let Some(tools) = Tools::start().unwrap() else { return };
     quorum(&tools).unwrap();
 }
 
 fn quorum(tools: &Tools) -> Result<()> {
     let leader = tools.cluster.controller()?;
-    let said = tools.run(QUORUM, &["describe", "--status"])?;
+    let output = tools.run(QUORUM, &["describe", "--status"])?;
     let status = |name: &str| {
-        let line = said.lines().find_map(|line| line.strip_prefix(name))?;
+        let line = output.lines().find_map(|line| line.strip_prefix(name))?;
         Some(line.trim().to_owned())
     };
-    ensure!(status("LeaderId:") == Some(leader.to_string()), "{said}");
+    ensure!(status("LeaderId:") == Some(leader.to_string()), "{output}");
     for id in tools.cluster.ids() {
-        let voters = status("CurrentVoters:").with_context(|| said.clone())?;
-        ensure!(voters.contains(&format!("\"id\": {id}")), "{said}");
+        let voters = status("CurrentVoters:").with_context(|| output.clone())?;
+        ensure!(voters.contains(&format!("\"id\": {id}")), "{output}");
     }
-    let said = tools.run(QUORUM, &["describe", "--replication"])?;
-    let roles = |role: &str| said.lines().filter(|line| line.contains(role)).count();
-    ensure!(roles("Leader") == 1 && roles("Follower") == 2, "{said}");
+    let output = tools.run(QUORUM, &["describe", "--replication"])?;
+    let roles = |role: &str| output.lines().filter(|line| line.contains(role)).count();
+    ensure!(roles("Leader") == 1 && roles("Follower") == 2, "{output}");
     Ok(())
 }
 
@@ -243,7 +254,7 @@ fn the_share_group_tools_consume_describe_reset_and_delete() -> Result<()> {
     let mut worker = e2e::process::Process::start("worker", &mut command, |line| {
         (line == "third").then_some(())
     })?;
-    until("the remaining record arrives", LIMIT, || Ok(worker.take().pop()))?;
+    wait_until("the remaining record arrives", TIMEOUT, || Ok(worker.take_events().pop()))?;
     ensure!(groups("--group workers --describe --members")?.contains("jobs:0"));
     ensure!(worker.stop()?.success());
     ensure!(groups("--group workers --topic jobs --delete-offsets")?.contains("jobs Successful"));
@@ -266,7 +277,7 @@ fn kafka_transactions_lists_describes_and_aborts() -> Result<()> {
     ensure!(run("list")?.contains("Empty"));
 
     let offset = open_transaction()?;
-    tools.cluster.does("topic delete __transaction_state --yes")?;
+    tools.cluster.run_klamm("topic delete __transaction_state --yes")?;
     let partition = format!("--topic {TOPIC} --partition 0");
     ensure!(
         run(&format!("find-hanging {partition} --max-transaction-timeout 1"))?
@@ -281,11 +292,11 @@ fn kafka_transactions_lists_describes_and_aborts() -> Result<()> {
 fn a_java_producer_pushes_what_kafka_client_metrics_subscribes_to() -> Result<()> {
     let Some(tools) = Tools::start()? else { return Ok(()) };
     let bootstrap = tools.cluster.bootstrap();
-    let manage = |words: &str, expected: &str| {
+    let manage = |command_line: &str, expected: &str| {
         tools.kafka.expect_output(
             "org.apache.kafka.tools.ClientMetricsCommand",
             &bootstrap,
-            words,
+            command_line,
             expected,
         )
     };
@@ -312,7 +323,7 @@ fn tools_reach_controllers_and_change_their_loggers() -> Result<()> {
     let bootstrap = tools.cluster.bootstrap();
     let follower = tools.cluster.controller()? % 3 + 1;
     let loggers = format!("--entity-type broker-loggers --entity-name {follower}");
-    for (class, words, expected) in [
+    for (class, command_line, expected) in [
         (QUORUM, "describe --status", "LeaderId:"),
         (
             "kafka.admin.ConfigCommand",
@@ -321,9 +332,10 @@ fn tools_reach_controllers_and_change_their_loggers() -> Result<()> {
         ),
         ("kafka.admin.ConfigCommand", &format!("{loggers} --describe"), "broker.tier=DEBUG"),
     ] {
-        let arguments = ["--bootstrap-controller", &bootstrap].into_iter().chain(words.split(' '));
-        let said = tools.kafka.tool(class, &Vec::from_iter(arguments))?;
-        ensure!(said.contains(expected), "{words}: {said}");
+        let arguments =
+            ["--bootstrap-controller", &bootstrap].into_iter().chain(command_line.split(' '));
+        let output = tools.kafka.run_tool(class, &Vec::from_iter(arguments))?;
+        ensure!(output.contains(expected), "{command_line}: {output}");
     }
     Ok(())
 }

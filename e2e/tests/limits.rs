@@ -10,15 +10,15 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use e2e::cache;
-use e2e::cluster::{Cluster, Product, Spec};
-use e2e::process::until;
-use e2e::room::Room;
+use e2e::cluster::{Cluster, ClusterSpec, Product};
+use e2e::process::wait_until;
+use e2e::sandbox::Sandbox;
 
 /// One broker, started by a shell that first runs `setup`.
 fn start_after(setup: &str, settings: &[&str]) -> Result<Cluster> {
     let prefix = ["sh", "-c", &format!("{setup} && exec \"$@\""), "sh"].map(Into::into).into();
     let settings = settings.iter().map(ToString::to_string).collect();
-    Cluster::launch(Spec {
+    Cluster::launch(ClusterSpec {
         count: 1,
         product: Product::klamm()?,
         network: None,
@@ -33,9 +33,10 @@ struct Cgroup(PathBuf);
 
 impl Cgroup {
     fn limited_to(bytes: u64) -> Result<Self> {
-        let own = fs::read_to_string("/proc/self/cgroup")?;
+        let membership = fs::read_to_string("/proc/self/cgroup")?;
         // In version 2, a cgroup that has processes cannot have children with limits.
-        let (parent, file) = match own.lines().find_map(|line| line.split_once(":memory:/")) {
+        let (parent, file) = match membership.lines().find_map(|line| line.split_once(":memory:/"))
+        {
             Some((_, path)) => {
                 (Path::new("/sys/fs/cgroup/memory").join(path), "memory.limit_in_bytes")
             }
@@ -78,7 +79,8 @@ fn a_broker_with_128_mib_slows_clients_down_and_survives() -> Result<()> {
         &enter,
         &["log.retention.check.interval.ms=1000", "log.segment.delete.delay.ms=0"],
     )?;
-    cluster.does("topic create t -p 24 -c segment.bytes=33554432 -c retention.bytes=67108864")?;
+    cluster
+        .run_klamm("topic create t -p 24 -c segment.bytes=33554432 -c retention.bytes=67108864")?;
     let (seconds, broker) =
         (std::env::var("KLAMM_E2E_SECONDS").unwrap_or_else(|_| "15".into()), cluster.bootstrap());
     // The consumers have a record to read from the start, and wait for metadata as long as a busy machine needs.
@@ -95,10 +97,10 @@ fn a_broker_with_128_mib_slows_clients_down_and_survives() -> Result<()> {
     let (mut clients, mut peak) = (clients.collect::<Result<Vec<_>, _>>()?, 0);
     while !clients.is_empty() {
         clients.retain_mut(|client| matches!(client.try_wait(), Ok(None)));
-        peak = peak.max(e2e::process::memory(cluster.processes()[0], "RssAnon").unwrap_or(0));
+        peak = peak.max(e2e::process::memory_bytes(cluster.pids()[0], "RssAnon").unwrap_or(0));
         std::thread::sleep(Duration::from_millis(20));
     }
-    assert!(cluster.is_running(1)?, "the broker was killed\n{}", cluster.notes());
+    assert!(cluster.is_running(1)?, "the broker was killed\n{}", cluster.recent_output());
     let page = cluster.metrics()?;
     let (written, read) = (
         metric(&page, "klamm_topic_received_bytes_total")?,
@@ -118,16 +120,16 @@ fn a_broker_has_more_partitions_than_it_may_open_files() -> Result<()> {
     fs::write(&input, (0..20_000).map(|it| format!("{it}:{it}\n")).collect::<String>())?;
     for durability in ["fsync", "replicated"] {
         let cluster = start_after("ulimit -n 256", &[&format!("klamm.durability={durability}")])?;
-        cluster.does("topic create t -p 1000")?;
-        cluster.does(&format!("produce t -K : -f {}", input.path().display()))?;
-        assert_eq!(cluster.does("consume t -e")?.lines().count(), 20_000);
+        cluster.run_klamm("topic create t -p 1000")?;
+        cluster.run_klamm(&format!("produce t -K : -f {}", input.path().display()))?;
+        assert_eq!(cluster.run_klamm("consume t -e")?.lines().count(), 20_000);
     }
     Ok(())
 }
 
 #[test]
 fn deleting_a_topic_frees_a_full_disk_on_which_the_first_group_was_created() -> Result<()> {
-    if Room::find("full disk", &[])?.is_none() {
+    if Sandbox::find("full disk", &[])?.is_none() {
         return Ok(());
     }
     let (dir, input) = (tempfile::tempdir()?, tempfile::NamedTempFile::new()?);
@@ -137,16 +139,16 @@ fn deleting_a_topic_frees_a_full_disk_on_which_the_first_group_was_created() -> 
     );
     let cluster = start_after(&mount, &[&format!("log.dirs={path}/data")])?;
     fs::write(&input, format!("{}\n", "x".repeat(999)).repeat(15_000))?;
-    cluster.does("topic create t -p 1")?;
-    cluster.does(&format!("produce t -z none -f {}", input.path().display()))?;
-    let filler = format!("/proc/{}/root{path}/filler", cluster.processes()[0]);
+    cluster.run_klamm("topic create t -p 1")?;
+    cluster.run_klamm(&format!("produce t -z none -f {}", input.path().display()))?;
+    let filler = format!("/proc/{}/root{path}/filler", cluster.pids()[0]);
     assert_eq!(
         fs::write(filler, vec![1; 24 << 20]).map_err(|it| it.kind()),
         Err(ErrorKind::StorageFull)
     );
-    assert!(cluster.does("consume t -g g -e --timeout 3s").is_err());
-    cluster.does("topic delete t")?;
-    until("the topic's space is free", Duration::from_secs(60), || {
+    assert!(cluster.run_klamm("consume t -g g -e --timeout 3s").is_err());
+    cluster.run_klamm("topic delete t")?;
+    wait_until("the topic's space is free", Duration::from_secs(60), || {
         Ok((metric(&cluster.metrics()?, "klamm_disk_available_bytes")? > 10e6).then_some(()))
     })
 }

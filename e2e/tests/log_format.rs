@@ -10,8 +10,8 @@ use e2e::kafka::{Kafka, disk};
 use engine::log::LogConfig;
 use engine::log::admit::Origin;
 use engine::{LeaderEpoch, Now, TopicPartition};
-use storage::dump::{Line, dump};
-use storage::{LogDir, PartitionLog, Read, ReadRequest};
+use storage::dump::{DumpEntry, dump};
+use storage::{LogDir, PartitionLog, ReadRequest, ReadSource};
 use wire::record::{BatchBuilder, Codec, ControlType, EndMarker, NewRecord};
 use world::{Disk, OpenMode};
 
@@ -46,8 +46,8 @@ fn fill(log: &mut PartitionLog) {
             let mut batch = BatchBuilder::new(codec).producer(1000, 2, sequence);
             for index in 0..7 {
                 let value = format!("order {round}/{index} {}", "abc".repeat(20));
-                let at = now().wall_ms + round * 100 - index;
-                batch.push(&NewRecord::new(format!("key-{index}"), value, at));
+                let timestamp = now().wall_ms + round * 100 - index;
+                batch.push(&NewRecord::new(format!("key-{index}"), value, timestamp));
                 sequence += 1;
             }
             append(log, &batch);
@@ -59,23 +59,23 @@ fn fill(log: &mut PartitionLog) {
         append(log, &batch);
         let kind = if round % 2 == 0 { ControlType::Abort } else { ControlType::Commit };
         let marker = EndMarker { kind, coordinator_epoch: 1 };
-        let at = now().wall_ms + round * 100;
-        let bytes = BatchBuilder::end_marker(2000, 0, marker, at);
+        let timestamp = now().wall_ms + round * 100;
+        let bytes = BatchBuilder::end_marker(2000, 0, marker, timestamp);
         log.admit(bytes, Origin::Coordinator, LeaderEpoch(3), now()).unwrap();
         log.write(now()).unwrap();
         log.advance_high_watermark(log.state().end());
     }
 }
 
-fn files(folder: &Path, suffix: &str) -> Vec<PathBuf> {
-    let entries = disk().read_dir(folder).unwrap();
-    let named = entries.iter().filter(|entry| entry.name.ends_with(suffix));
-    named.map(|entry| folder.join(&entry.name)).collect()
+fn files(dir: &Path, suffix: &str) -> Vec<PathBuf> {
+    let entries = disk().read_dir(dir).unwrap();
+    let matching = entries.iter().filter(|entry| entry.name.ends_with(suffix));
+    matching.map(|entry| dir.join(&entry.name)).collect()
 }
 
 fn dump_class(kafka: &Kafka) -> &'static str {
-    let said = kafka.tool(DUMP, &["--help"]).unwrap();
-    if said.contains("ClassNotFound") { DUMP_OLD } else { DUMP }
+    let output = kafka.run_tool(DUMP, &["--help"]).unwrap();
+    if output.contains("ClassNotFound") { DUMP_OLD } else { DUMP }
 }
 
 fn dump_with_kafka(kafka: &Kafka, files: &[PathBuf], flags: &[&str]) -> String {
@@ -83,18 +83,18 @@ fn dump_with_kafka(kafka: &Kafka, files: &[PathBuf], flags: &[&str]) -> String {
     let list = list.join(",");
     let mut arguments = vec!["--files", &list];
     arguments.extend_from_slice(flags);
-    let said = kafka.tool(dump_class(kafka), &arguments).unwrap();
-    assert!(!said.contains("Exception"), "{said}");
-    said
+    let output = kafka.run_tool(dump_class(kafka), &arguments).unwrap();
+    assert!(!output.contains("Exception"), "{output}");
+    output
 }
 
-fn names_a_mismatch(said: &str) -> bool {
-    let signs = ["ismatch", "isvalid: false", "orrupt", "not found", "out of order", "does not"];
-    signs.iter().any(|sign| said.contains(sign)) || said.contains("Found")
+fn reports_mismatch(output: &str) -> bool {
+    let patterns = ["ismatch", "isvalid: false", "orrupt", "not found", "out of order", "does not"];
+    patterns.iter().any(|pattern| output.contains(pattern)) || output.contains("Found")
 }
 
 #[test]
-fn kafkas_tool_finds_no_mismatch_in_our_log_and_names_a_broken_index() {
+fn kafka_dump_tool_accepts_our_log_and_reports_a_corrupt_index() {
     let Some(kafka) = Kafka::find().unwrap() else { return };
     let temp = tempfile::tempdir().unwrap();
     let partition = TopicPartition::new("orders", 0);
@@ -104,47 +104,47 @@ fn kafkas_tool_finds_no_mismatch_in_our_log_and_names_a_broken_index() {
     assert!(log.segment_count() > 3);
     let checkpoint = log.close().run().unwrap();
     dir.close(&[checkpoint]).unwrap();
-    let folder = temp.path().join("orders-0");
+    let dir = temp.path().join("orders-0");
 
-    let said = dump_with_kafka(&kafka, &files(&folder, ".log"), &["--deep-iteration"]);
-    assert!(!names_a_mismatch(&said), "{said}");
-    assert!(said.contains(&format!("lastOffset: {}", end - 1)), "{said}");
+    let output = dump_with_kafka(&kafka, &files(&dir, ".log"), &["--deep-iteration"]);
+    assert!(!reports_mismatch(&output), "{output}");
+    assert!(output.contains(&format!("lastOffset: {}", end - 1)), "{output}");
     for codec in CODECS {
-        assert!(said.contains(&format!("compresscodec: {}", codec.name())), "{codec}");
+        assert!(output.contains(&format!("compresscodec: {}", codec.name())), "{codec}");
     }
-    assert!(said.contains("endTxnMarker: ABORT"), "{said}");
+    assert!(output.contains("endTxnMarker: ABORT"), "{output}");
     let indexes: Vec<PathBuf> =
-        [".index", ".timeindex"].iter().flat_map(|kind| files(&folder, kind)).collect();
+        [".index", ".timeindex"].iter().flat_map(|kind| files(&dir, kind)).collect();
     for check in ["--index-sanity-check", "--verify-index-only"] {
-        let said = dump_with_kafka(&kafka, &indexes, &["--deep-iteration", check]);
-        assert!(!names_a_mismatch(&said), "{check}: {said}");
+        let output = dump_with_kafka(&kafka, &indexes, &["--deep-iteration", check]);
+        assert!(!reports_mismatch(&output), "{check}: {output}");
     }
-    let said = dump_with_kafka(&kafka, &files(&folder, ".snapshot"), &[]);
-    assert!(said.contains("producerId: 1000 producerEpoch: 2"), "{said}");
-    let said = dump_with_kafka(&kafka, &files(&folder, ".txnindex"), &[]);
-    assert!(said.contains("producerId: 2000"), "{said}");
+    let output = dump_with_kafka(&kafka, &files(&dir, ".snapshot"), &[]);
+    assert!(output.contains("producerId: 1000 producerEpoch: 2"), "{output}");
+    let output = dump_with_kafka(&kafka, &files(&dir, ".txnindex"), &[]);
+    assert!(output.contains("producerId: 2000"), "{output}");
 
-    let broken = files(&folder, ".index")[0].clone();
-    let file = disk().open(&broken, OpenMode::Write).unwrap();
+    let corrupted = files(&dir, ".index")[0].clone();
+    let file = disk().open(&corrupted, OpenMode::Write).unwrap();
     let mut offset = [0];
     file.read_exact_at(&mut offset, 11).unwrap();
     file.write_all_at(&[std::io::IoSlice::new(&[offset[0] ^ 1])], 11).unwrap();
-    let mut named = Vec::new();
-    dump(&disk(), &folder, &mut |line| {
-        if let Line::Problem { path, .. } = line {
-            named.push(path);
+    let mut reported = Vec::new();
+    dump(&disk(), &dir, &mut |line| {
+        if let DumpEntry::Problem { path, .. } = line {
+            reported.push(path);
         }
     })
     .unwrap();
-    assert_eq!(named, std::slice::from_ref(&broken));
-    let said = dump_with_kafka(&kafka, &[broken], &["--verify-index-only"]);
-    assert!(names_a_mismatch(&said), "{said}");
+    assert_eq!(reported, std::slice::from_ref(&corrupted));
+    let output = dump_with_kafka(&kafka, &[corrupted], &["--verify-index-only"]);
+    assert!(reports_mismatch(&output), "{output}");
 }
 
 fn produce(kafka: &Kafka, address: &str, codec: Codec) {
     let lines: String = (0..200).map(|line| format!("{codec} line {line}\n")).collect();
-    let said = kafka
-        .tool_with_input(
+    let output = kafka
+        .run_tool_with_input(
             "org.apache.kafka.tools.ConsoleProducer",
             &[
                 "--bootstrap-server",
@@ -157,23 +157,23 @@ fn produce(kafka: &Kafka, address: &str, codec: Codec) {
             &lines,
         )
         .unwrap();
-    assert!(!said.contains("xception"), "{said}");
+    assert!(!output.contains("xception"), "{output}");
 }
 
 /// Everything in the log: how many records there are, and how many are user records.
-fn count(log: &mut PartitionLog) -> usize {
-    let (mut at, end) = (log.state().start(), log.state().end());
+fn count_records(log: &mut PartitionLog) -> usize {
+    let (mut offset, end) = (log.state().start(), log.state().end());
     let mut total = 0;
-    while at < end {
-        let request = ReadRequest { from: at, limit: end, max_bytes: 4096, at_least_one: true };
+    while offset < end {
+        let request = ReadRequest { from: offset, limit: end, max_bytes: 4096, at_least_one: true };
         let pieces = match log.read(request).unwrap() {
-            Read::Memory(pieces) => pieces,
-            Read::File(job) => job.run().unwrap(),
-            Read::Bucket => panic!("nothing is in a bucket"),
+            ReadSource::Memory(pieces) => pieces,
+            ReadSource::File(job) => job.run().unwrap(),
+            ReadSource::Remote => panic!("nothing is in a bucket"),
         };
         for batch in pieces.iter().flat_map(|piece| wire::record::Batches::new(piece)) {
             let batch = batch.unwrap();
-            at = batch.header().next_offset();
+            offset = batch.header().next_offset();
             let records = batch.records(wire::record::Limits::default()).unwrap();
             for record in &records {
                 record.unwrap();
@@ -185,7 +185,7 @@ fn count(log: &mut PartitionLog) -> usize {
 }
 
 #[test]
-fn we_open_what_kafka_wrote_and_kafka_starts_on_what_we_added() {
+fn klamm_and_kafka_open_each_others_logs() {
     let Some(kafka) = Kafka::find().unwrap() else { return };
     let temp = tempfile::tempdir().unwrap();
     let base = temp.path().join("kafka");
@@ -195,8 +195,8 @@ fn we_open_what_kafka_wrote_and_kafka_starts_on_what_we_added() {
     for codec in CODECS {
         produce(&kafka, &address, codec);
     }
-    let said = kafka
-        .tool(
+    let output = kafka
+        .run_tool(
             "org.apache.kafka.tools.ProducerPerformance",
             &[
                 "--topic",
@@ -214,23 +214,23 @@ fn we_open_what_kafka_wrote_and_kafka_starts_on_what_we_added() {
             ],
         )
         .unwrap();
-    assert!(said.contains("500 records sent"), "{said}");
+    assert!(output.contains("500 records sent"), "{output}");
     let data = broker.data.clone();
     broker.stop().unwrap();
 
-    let folder = data.join("orders-0");
+    let dir = data.join("orders-0");
     let (mut batches, mut producers, mut topic_id) = (0, 0, None);
     let mut codecs = std::collections::BTreeSet::new();
-    dump(&disk(), &folder, &mut |line| match line {
-        Line::Batch { header, is_valid, .. } => {
+    dump(&disk(), &dir, &mut |line| match line {
+        DumpEntry::Batch { header, is_valid, .. } => {
             assert!(is_valid);
             codecs.insert(header.codec().unwrap());
             batches += 1;
         }
-        Line::Producer { .. } => producers += 1,
-        Line::TopicId(id) => topic_id = Some(id),
-        Line::Problem { path, problem } => panic!("{}: {problem}", path.display()),
-        Line::Epochs(_) | Line::Segment { .. } | Line::Aborted { .. } => {}
+        DumpEntry::Producer { .. } => producers += 1,
+        DumpEntry::TopicId(id) => topic_id = Some(id),
+        DumpEntry::Problem { path, problem } => panic!("{}: {problem}", path.display()),
+        DumpEntry::Epochs(_) | DumpEntry::Segment { .. } | DumpEntry::Aborted { .. } => {}
     })
     .unwrap();
     assert!(batches > 5 && producers > 5, "{batches} batches, {producers} producers");
@@ -240,17 +240,18 @@ fn we_open_what_kafka_wrote_and_kafka_starts_on_what_we_added() {
     let dir = LogDir::open(Arc::new(disk()), &data).unwrap();
     assert!(dir.was_clean());
     let mut checkpoints = Vec::new();
-    for found in dir.found() {
+    for discovered in dir.discovered_partitions() {
         let config = LogConfig {
             index_interval_bytes: 500,
-            compact: found.partition.topic.starts_with("__"),
+            compact: discovered.partition.topic.starts_with("__"),
             ..LogConfig::default()
         };
-        let (mut log, recovered) =
-            dir.load(&found.partition, found.topic_id.unwrap(), Arc::new(config), None, 0).unwrap();
-        assert_eq!((recovered.truncated, recovered.rebuilt), (None, vec![]));
-        if found.partition == partition {
-            assert_eq!(count(&mut log), 1500);
+        let (mut log, recovered) = dir
+            .load(&discovered.partition, discovered.topic_id.unwrap(), Arc::new(config), None, 0)
+            .unwrap();
+        assert_eq!((recovered.truncated, recovered.rebuilt_indexes), (None, vec![]));
+        if discovered.partition == partition {
+            assert_eq!(count_records(&mut log), 1500);
             assert_eq!(log.last_stable_offset(), log.state().end());
             let mut batch = BatchBuilder::new(Codec::Lz4);
             batch.push(&NewRecord::new("klamm", "was here", now().wall_ms));
@@ -262,8 +263,8 @@ fn we_open_what_kafka_wrote_and_kafka_starts_on_what_we_added() {
 
     let broker = kafka.start(&base, extra).unwrap();
     let address = broker.address.to_string();
-    let said = kafka
-        .tool(
+    let output = kafka
+        .run_tool(
             "org.apache.kafka.tools.consumer.ConsoleConsumer",
             &[
                 "--bootstrap-server",
@@ -280,10 +281,10 @@ fn we_open_what_kafka_wrote_and_kafka_starts_on_what_we_added() {
             ],
         )
         .unwrap();
-    assert!(said.contains("was here") && said.contains("1501 messages"), "{said}");
+    assert!(output.contains("was here") && output.contains("1501 messages"), "{output}");
     broker.kill().unwrap();
 
     // After a crash Kafka leaves space set aside in its indexes, and no marker.
     let (_, mut log) = open(&data, &partition, topic_id.unwrap());
-    assert_eq!(count(&mut log), 1501);
+    assert_eq!(count_records(&mut log), 1501);
 }

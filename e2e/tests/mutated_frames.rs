@@ -15,11 +15,11 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
-use e2e::frames::broker::{Broker, Counted};
-use e2e::frames::captured::Captured;
+use e2e::frames::broker::{Broker, RequestCounts};
+use e2e::frames::captured::CapturedFrames;
 use e2e::frames::mutate::Mutator;
 use e2e::frames::{Frame, samples, send};
-use e2e::process::until;
+use e2e::process::wait_until;
 use wire::create_partitions::request::CreatePartitionsTopic;
 use wire::create_topics::request::CreatableTopic;
 use wire::fetch::request::{FetchPartition, FetchTopic};
@@ -33,82 +33,82 @@ use wire::{
 /// All as it comes, but that groups gather at once: else most joins would do nothing but wait.
 const SETTINGS: [&str; 1] = ["group.initial.rebalance.delay.ms=0"];
 /// How much more memory the broker may ever have taken than when it was ready.
-const MEMORY_MORE: u64 = 64 << 20;
+const MEMORY_GROWTH_MAX: u64 = 64 << 20;
 /// Of all frames that name an API, so many of a hundred must have been read to the end of their body.
-const REACHED_LEAST: u64 = 30;
+const DECODED_PERCENT_MIN: u64 = 30;
 
 #[test]
-fn no_frame_ends_a_broker_or_fills_its_memory() -> Result<()> {
-    let count = number("KLAMM_E2E_FRAMES", 20_000);
-    let seed = number("KLAMM_E2E_SEED", 1);
+fn mutated_frames_do_not_crash_a_broker_or_exhaust_its_memory() -> Result<()> {
+    let count = env_number("KLAMM_E2E_FRAMES", 20_000);
+    let seed = env_number("KLAMM_E2E_SEED", 1);
     let mut broker = Broker::start(None, &SETTINGS)?;
-    let id = broker.create("orders", 3)?;
-    let witness = broker.create("witness", 1)?;
-    let mut frames = Captured::load()?.about(id);
+    let id = broker.create_topic("orders", 3)?;
+    let probe_topic = broker.create_topic("witness", 1)?;
+    let mut frames = CapturedFrames::load()?.with_topic_id(id);
     frames.extend(samples::all(id)?);
-    every_version_has_a_frame(&broker, &frames)?;
-    serves(&broker, witness, 0)?;
-    let before = broker.counted()?;
-    let memory = broker.memory("VmRSS")?;
-    let (begun, port) = (Instant::now(), broker.port());
+    check_version_coverage(&broker, &frames)?;
+    check_round_trip(&broker, probe_topic, 0)?;
+    let before = broker.request_counts()?;
+    let memory = broker.memory_bytes("VmRSS")?;
+    let (start, port) = (Instant::now(), broker.port());
     let mut descriptors = 0;
     let mutator = Mutator::new(seed, &frames);
-    let sent = send::all(port, &mutator, count, |_| {
+    let sent = send::send_all(port, &mutator, count, |_| {
         ensure!(broker.is_running()?, "the broker has ended");
         descriptors = descriptors.max(broker.descriptors()?);
         Ok(())
     });
     let sent = sent.with_context(|| broker.log().unwrap_or_default())?;
-    let took = begun.elapsed();
+    let elapsed = start.elapsed();
     // On a busy machine, the senders abandon so many connections that the broker is at its limit until it has closed them.
-    let admits = || Ok(broker.ask(&ApiVersionsRequest::default()).ok());
-    until("the broker admits connections", Duration::from_secs(120), admits)?;
-    serves(&broker, witness, 1)?;
-    refuses_too_many_partitions(&broker)?;
-    let peak = broker.memory("VmHWM")?;
-    let mut counted = broker.counted()?;
+    let accepts_connections = || Ok(broker.send(&ApiVersionsRequest::default()).ok());
+    wait_until("the broker admits connections", Duration::from_secs(120), accepts_connections)?;
+    check_round_trip(&broker, probe_topic, 1)?;
+    check_partition_limit(&broker)?;
+    let peak = broker.memory_bytes("VmHWM")?;
+    let mut counts = broker.request_counts()?;
     // What only brokers ask each other has no frames.
-    counted.retain(|key, _| frames.iter().any(|frame| frame.key == *key));
+    counts.retain(|key, _| frames.iter().any(|frame| frame.key == *key));
     println!(
-        "{count} frames (seed {seed}) from {} valid ones in {took:.0?}: {} answered, {} ended their \
+        "{count} frames (seed {seed}) from {} valid ones in {elapsed:.0?}: {} answered, {} ended their \
          connection, {} silent; at most {descriptors} descriptors",
         frames.len(),
-        sent.answered,
+        sent.responded,
         sent.closed,
-        sent.silent
+        sent.timed_out
     );
     println!("memory: {} KiB when ready, {} KiB at most", memory >> 10, peak >> 10);
-    let shallow = table(&sent, &before, &counted);
+    let undertested = print_table(&sent, &before, &counts);
     let log = broker.log()?;
 
     let panics: Vec<&str> = log.lines().filter(|line| line.contains("panicked")).collect();
     ensure!(panics.is_empty(), "{} panics:\n{}", panics.len(), panics.join("\n"));
-    ensure!(shallow.is_empty(), "less than {REACHED_LEAST} % were read: {shallow:?}");
-    ensure!(peak <= memory + MEMORY_MORE, "{} MiB more memory", (peak - memory) >> 20);
+    ensure!(undertested.is_empty(), "less than {DECODED_PERCENT_MIN} % were read: {undertested:?}");
+    ensure!(peak <= memory + MEMORY_GROWTH_MAX, "{} MiB more memory", (peak - memory) >> 20);
     broker.stop()
 }
 
-fn number(variable: &str, otherwise: u64) -> u64 {
-    std::env::var(variable).map_or(otherwise, |text| text.parse().unwrap())
+fn env_number(variable: &str, default: u64) -> u64 {
+    std::env::var(variable).map_or(default, |text| text.parse().unwrap())
 }
 
 /// What ApiVersions tells is what is mutated; but for Produce below 3, which no broker of today reads.
-fn every_version_has_a_frame(broker: &Broker, frames: &[Frame]) -> Result<()> {
-    let there: BTreeSet<(i16, i16)> =
+fn check_version_coverage(broker: &Broker, frames: &[Frame]) -> Result<()> {
+    let covered: BTreeSet<(i16, i16)> =
         frames.iter().map(|frame| (frame.key.number(), frame.version)).collect();
-    let told = broker.ask(&ApiVersionsRequest {
+    let response = broker.send(&ApiVersionsRequest {
         client_software_name: "frames".into(),
         client_software_version: "1".into(),
         ..Default::default()
     })?;
-    ensure!(!told.api_keys.is_empty(), "nothing is served");
-    for one in &told.api_keys {
-        let is_old_produce = |version: &i16| one.api_key == 0 && *version < 3;
-        for version in (one.min_version..=one.max_version).filter(|it| !is_old_produce(it)) {
+    ensure!(!response.api_keys.is_empty(), "nothing is served");
+    for api in &response.api_keys {
+        let is_old_produce = |version: &i16| api.api_key == 0 && *version < 3;
+        for version in (api.min_version..=api.max_version).filter(|it| !is_old_produce(it)) {
             ensure!(
-                there.contains(&(one.api_key, version)),
+                covered.contains(&(api.api_key, version)),
                 "no frame for {} v{version}",
-                one.api_key
+                api.api_key
             );
         }
     }
@@ -116,38 +116,41 @@ fn every_version_has_a_frame(broker: &Broker, frames: &[Frame]) -> Result<()> {
 }
 
 /// Prints a row per API; gives those of which too few were read.
-fn table(
-    sent: &send::Sent,
-    before: &BTreeMap<ApiKey, Counted>,
-    after: &BTreeMap<ApiKey, Counted>,
+fn print_table(
+    sent: &send::SendStats,
+    before: &BTreeMap<ApiKey, RequestCounts>,
+    after: &BTreeMap<ApiKey, RequestCounts>,
 ) -> Vec<&'static str> {
-    let mut shallow = Vec::new();
+    let mut undertested = Vec::new();
     println!("| API | sent | at a version that is served | header read | body read | % of sent |");
     println!("| --- | --- | --- | --- | --- | --- |");
     for (key, after) in after {
         let before = before.get(key).copied().unwrap_or_default();
-        let of = |is_counted: &dyn Fn(i16) -> bool| -> u64 {
-            let named = sent.named.iter();
-            let mine = named.filter(|((api, v), _)| *api == key.number() && is_counted(*v));
-            mine.map(|(_, count)| count).sum()
+        let count_sent = |is_counted: &dyn Fn(i16) -> bool| -> u64 {
+            let by_version = sent.by_api_version.iter();
+            let matching =
+                by_version.filter(|((api, v), _)| *api == key.number() && is_counted(*v));
+            matching.map(|(_, count)| count).sum()
         };
-        let (all, served) = (of(&|_| true), of(&|version| key.versions().contains(&version)));
+        let (total, served) =
+            (count_sent(&|_| true), count_sent(&|version| key.versions().contains(&version)));
         let (headers, bodies) = (after.headers - before.headers, after.bodies - before.bodies);
-        let percent = 100 * bodies / all.max(1);
-        println!("| {key} | {all} | {served} | {headers} | {bodies} | {percent} |");
-        if percent < REACHED_LEAST {
-            shallow.push(key.name());
+        let percent = 100 * bodies / total.max(1);
+        println!("| {key} | {total} | {served} | {headers} | {bodies} | {percent} |");
+        if percent < DECODED_PERCENT_MIN {
+            undertested.push(key.name());
         }
     }
-    let known = |api: &i16| after.keys().any(|key| key.number() == *api);
-    let other: u64 = sent.named.iter().filter(|((api, _), _)| !known(api)).map(|(_, n)| n).sum();
+    let is_known = |api: &i16| after.keys().any(|key| key.number() == *api);
+    let other: u64 =
+        sent.by_api_version.iter().filter(|((api, _), _)| !is_known(api)).map(|(_, n)| n).sum();
     println!("| none of them | {other} | | | | |");
-    shallow
+    undertested
 }
 
 /// 2^31-1 partitions are refused with a reason, at once.
-fn refuses_too_many_partitions(broker: &Broker) -> Result<()> {
-    let refused = |code: i16, message: Option<Str>| {
+fn check_partition_limit(broker: &Broker) -> Result<()> {
+    let check_rejected = |code: i16, message: Option<Str>| {
         ensure!(code == ErrorCode::PolicyViolation.number(), "{code} {message:?}");
         let message = message.context("no reason")?;
         ensure!(message.contains("partitions exceed the limit"), "{message}");
@@ -160,8 +163,8 @@ fn refuses_too_many_partitions(broker: &Broker) -> Result<()> {
         ..Default::default()
     };
     let request = CreateTopicsRequest { topics: vec![topic], ..Default::default() };
-    let answer = broker.ask(&request)?.topics.remove(0);
-    refused(answer.error_code, answer.error_message)?;
+    let response = broker.send(&request)?.topics.remove(0);
+    check_rejected(response.error_code, response.error_message)?;
     let topic = CreatePartitionsTopic {
         name: "witness".into(),
         count: i32::MAX,
@@ -169,12 +172,12 @@ fn refuses_too_many_partitions(broker: &Broker) -> Result<()> {
         ..Default::default()
     };
     let request = CreatePartitionsRequest { topics: vec![topic], ..Default::default() };
-    let answer = broker.ask(&request)?.results.remove(0);
-    refused(answer.error_code, answer.error_message)
+    let response = broker.send(&request)?.results.remove(0);
+    check_rejected(response.error_code, response.error_message)
 }
 
 /// A record is taken, and comes back as it was.
-fn serves(broker: &Broker, topic_id: Uuid, offset: i64) -> Result<()> {
+fn check_round_trip(broker: &Broker, topic_id: Uuid, offset: i64) -> Result<()> {
     let value = Bytes::from(format!("order {offset}"));
     let mut batch = BatchBuilder::new(Codec::None);
     batch.push(&NewRecord::new("key", value.clone(), 1_700_000_000_000));
@@ -190,15 +193,15 @@ fn serves(broker: &Broker, topic_id: Uuid, offset: i64) -> Result<()> {
         topic_data: vec![topic],
         ..Default::default()
     };
-    let answer = broker.ask(&request)?;
-    let produced = &answer.responses[0].partition_responses[0];
+    let response = broker.send(&request)?;
+    let produced = &response.responses[0].partition_responses[0];
     ensure!((produced.error_code, produced.base_offset) == (0, offset), "{produced:?}");
     let partition =
         FetchPartition { fetch_offset: offset, partition_max_bytes: 1 << 20, ..Default::default() };
     let topic = FetchTopic { topic_id, partitions: vec![partition], ..Default::default() };
     let request = FetchRequest { max_wait_ms: 5000, topics: vec![topic], ..Default::default() };
-    let answer = broker.ask(&request)?;
-    let fetched = &answer.responses[0].partitions[0];
+    let response = broker.send(&request)?;
+    let fetched = &response.responses[0].partitions[0];
     ensure!(fetched.error_code == 0, "{fetched:?}");
     let bytes = fetched.records.clone().context("no records")?.into_bytes();
     let batch = Batches::new(&bytes).next().context("no batch")??;

@@ -11,7 +11,7 @@ fn start(settings: &[(&str, &str)]) -> Result<Cluster> {
     cluster.configure_queue("workers", settings)?;
     cluster.create_dead_letter_topic("workers")?;
     cluster.create_topic("jobs", 1)?;
-    cluster.settle("jobs")?;
+    cluster.wait_until_in_sync("jobs")?;
     Ok(cluster)
 }
 
@@ -34,16 +34,19 @@ fn exit_statuses_settle_jobs_and_dead_letters_are_sent_back_once() -> Result<()>
     for (options, expected) in
         [("--dry-run", "would send 2"), ("-c1", "sent 1"), ("", "1 unrelated"), ("", "sent 0")]
     {
-        let output = cluster.does(&format!("redrive dlq.workers jobs {options}"))?;
+        let output = cluster.run_klamm(&format!("redrive dlq.workers jobs {options}"))?;
         assert!(output.contains(expected), "{output}");
     }
     assert!(format!("{:?}", work(&cluster, "./no-such-command")).contains("cannot be run"));
     assert_eq!(
-        cluster.does("consume jobs -g workers --queue -e -f %s,%h;")?,
+        cluster.run_klamm("consume jobs -g workers --queue -e -f %s,%h;")?,
         "65,trace=7;1,trace=7;"
     );
     for expected in ["0\n", "65\n"] {
-        assert_eq!(cluster.does("consume jobs -g new --queue --from beginning -c 1")?, expected);
+        assert_eq!(
+            cluster.run_klamm("consume jobs -g new --queue --from beginning -c 1")?,
+            expected
+        );
     }
     Ok(())
 }
@@ -56,23 +59,23 @@ fn a_dead_letter_without_content_is_restored_from_its_topic() -> Result<()> {
     let missing = r#"{"value":null,"headers":{"__dlq.errors.topic":"jobs","__dlq.errors.partition":"0","__dlq.errors.offset":"99"}}"#;
     cluster.produce("dlq.workers --json", missing)?;
     assert!(
-        format!("{:?}", cluster.does("redrive dlq.workers jobs"))
+        format!("{:?}", cluster.run_klamm("redrive dlq.workers jobs"))
             .contains("no longer has offset 99")
     );
-    assert!(cluster.does("redrive dlq.workers jobs --skip-missing")?.contains("1 missing"));
+    assert!(cluster.run_klamm("redrive dlq.workers jobs --skip-missing")?.contains("1 missing"));
     assert_eq!(work(&cluster, "cat")?, "original");
     Ok(())
 }
 
 #[test]
-fn a_dead_letter_of_a_deleted_topic_does_not_stand_for_a_record_of_its_successor() -> Result<()> {
+fn a_dead_letter_is_not_restored_from_a_recreated_topic() -> Result<()> {
     let cluster = start(&[])?;
     cluster.produce("jobs", "original\n")?;
     work(&cluster, "exit 65")?;
-    cluster.does("topic delete jobs --yes")?;
-    cluster.does("topic create jobs")?;
+    cluster.run_klamm("topic delete jobs --yes")?;
+    cluster.run_klamm("topic create jobs")?;
     cluster.produce("jobs", "unrelated\n")?;
-    let said = cluster.does("redrive dlq.workers jobs --skip-missing")?;
-    assert!(said.contains("sent 0") && said.contains("1 missing"), "{said}");
+    let output = cluster.run_klamm("redrive dlq.workers jobs --skip-missing")?;
+    assert!(output.contains("sent 0") && output.contains("1 missing"), "{output}");
     Ok(())
 }

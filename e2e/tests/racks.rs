@@ -13,13 +13,13 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, ensure};
 use e2e::cache;
+use e2e::checks;
 use e2e::cluster::Cluster;
-use e2e::event::{Event, Read};
-use e2e::judge;
+use e2e::event::{ConsumedRecord, Event};
 use e2e::library::{Library, Timeouts};
 use e2e::load::Load;
 use e2e::order::Order;
-use e2e::process::{Process, until};
+use e2e::process::{Process, wait_until};
 
 const TOPIC: &str = "order-placed";
 const PARTITIONS: i32 = 12;
@@ -29,19 +29,19 @@ const SETTINGS: [&str; 3] = [
     "offsets.topic.num.partitions=3",
 ];
 /// The broker in the consumer's rack.
-const NEAR: i32 = 2;
-const MEMBER: Timeouts = Timeouts { session_ms: 30_000, heartbeat_ms: 500 };
-const LIMIT: Duration = Duration::from_secs(60);
-const STRETCH: Duration = Duration::from_secs(2);
+const LOCAL_BROKER: i32 = 2;
+const MEMBER_TIMEOUTS: Timeouts = Timeouts { session_ms: 30_000, heartbeat_ms: 500 };
+const TIMEOUT: Duration = Duration::from_secs(60);
+const PHASE_DURATION: Duration = Duration::from_secs(2);
 /// A duplicate may come last.
-const SILENCE: Duration = Duration::from_millis(500);
+const DUPLICATE_WAIT: Duration = Duration::from_millis(500);
 
 /// How many records of each partition came from each broker since.
-fn fetched(reader: &Process, since: Instant) -> BTreeMap<(i32, i32), usize> {
+fn fetch_counts(consumer: &Process, since: Instant) -> BTreeMap<(i32, i32), usize> {
     let mut counts = BTreeMap::new();
-    reader.look(|events| {
-        for heard in events.iter().filter(|heard| heard.at > since) {
-            if let Event::Fetched { broker, partition, records } = heard.event {
+    consumer.with_events(|events| {
+        for entry in events.iter().filter(|entry| entry.at > since) {
+            if let Event::Fetched { broker, partition, records } = entry.event {
                 *counts.entry((partition, broker)).or_insert(0) += records;
             }
         }
@@ -50,27 +50,29 @@ fn fetched(reader: &Process, since: Instant) -> BTreeMap<(i32, i32), usize> {
 }
 
 /// Sends on until records of every partition came from a broker that is as asked.
-fn until_all_from(
-    what: &str,
+fn wait_for_fetches_from(
+    description: &str,
     load: &mut Load,
-    reader: &Process,
-    is_fine: impl Fn(i32) -> bool,
+    consumer: &Process,
+    is_expected: impl Fn(i32) -> bool,
 ) -> Result<()> {
     let since = Instant::now();
-    let seen = until(what, LIMIT, || {
-        load.go_on_for(Duration::from_millis(100))?;
-        let counts = fetched(reader, since);
-        let from: BTreeSet<i32> =
-            counts.keys().filter(|(_, broker)| is_fine(*broker)).map(|(it, _)| *it).collect();
-        Ok((from.len() == usize::try_from(PARTITIONS)?).then_some(()))
+    let result = wait_until(description, TIMEOUT, || {
+        load.send_for(Duration::from_millis(100))?;
+        let counts = fetch_counts(consumer, since);
+        let partitions: BTreeSet<i32> =
+            counts.keys().filter(|(_, broker)| is_expected(*broker)).map(|(it, _)| *it).collect();
+        Ok((partitions.len() == usize::try_from(PARTITIONS)?).then_some(()))
     });
-    seen.with_context(|| format!("{:?}\n{}", fetched(reader, since), reader.notes()))
+    result.with_context(|| {
+        format!("{:?}\n{}", fetch_counts(consumer, since), consumer.recent_output())
+    })
 }
 
-fn records(reader: &Process) -> Vec<Read> {
-    reader.look(|events| {
-        let records = events.iter().filter_map(|heard| match &heard.event {
-            Event::Record(read) => Some(read.clone()),
+fn records(consumer: &Process) -> Vec<ConsumedRecord> {
+    consumer.with_events(|events| {
+        let records = events.iter().filter_map(|entry| match &entry.event {
+            Event::Record(record) => Some(record.clone()),
             _ => None,
         });
         records.collect()
@@ -78,51 +80,60 @@ fn records(reader: &Process) -> Vec<Read> {
 }
 
 #[test]
-fn a_consumer_reads_from_its_rack_and_misses_nothing_while_the_broker_there_is_away() -> Result<()>
-{
+fn consumer_fetches_from_its_rack_and_fails_over_without_loss() -> Result<()> {
     if cache::is_skipped("racks", Library::FranzGo.tools())? {
         return Ok(());
     }
     let mut cluster = Cluster::start(3, &SETTINGS)?;
     cluster.create_topic(TOPIC, PARTITIONS)?;
-    cluster.settle(TOPIC)?;
+    cluster.wait_until_in_sync(TOPIC)?;
     let program = Library::FranzGo.build()?;
-    let rack = format!("rack-{NEAR}");
-    let mut reader = program.consume_in_rack(&cluster.bootstrap(), TOPIC, "near", MEMBER, &rack)?;
-    let mut load = Load::begin(program, &cluster.bootstrap(), TOPIC, Order::page_view)?;
+    let rack = format!("rack-{LOCAL_BROKER}");
+    let mut consumer =
+        program.consume_in_rack(&cluster.bootstrap(), TOPIC, "near", MEMBER_TIMEOUTS, &rack)?;
+    let mut load = Load::start(program, &cluster.bootstrap(), TOPIC, Order::page_view)?;
 
-    until_all_from("all comes from the rack", &mut load, &reader, |broker| broker == NEAR)?;
+    wait_for_fetches_from("all comes from the rack", &mut load, &consumer, |broker| {
+        broker == LOCAL_BROKER
+    })?;
     let settled = Instant::now();
-    load.go_on_for(STRETCH)?;
-    let far = fetched(&reader, settled);
-    let far: Vec<_> = far.iter().filter(|((_, broker), _)| *broker != NEAR).collect();
-    ensure!(far.is_empty(), "partition, broker and records: {far:?}");
+    load.send_for(PHASE_DURATION)?;
+    let cross_rack = fetch_counts(&consumer, settled);
+    let cross_rack: Vec<_> =
+        cross_rack.iter().filter(|((_, broker), _)| *broker != LOCAL_BROKER).collect();
+    ensure!(cross_rack.is_empty(), "partition, broker and records: {cross_rack:?}");
 
-    cluster.kill(NEAR)?;
-    until_all_from("all comes from elsewhere", &mut load, &reader, |broker| broker != NEAR)
-        .with_context(|| cluster.notes())?;
-    load.go_on_for(STRETCH)?;
-    cluster.start_broker(NEAR)?;
-    cluster.wait_until_ready(NEAR)?;
-    cluster.settle(TOPIC)?;
-    until_all_from("all comes from the rack again", &mut load, &reader, |broker| broker == NEAR)
-        .with_context(|| cluster.notes())?;
+    cluster.kill(LOCAL_BROKER)?;
+    wait_for_fetches_from("all comes from elsewhere", &mut load, &consumer, |broker| {
+        broker != LOCAL_BROKER
+    })
+    .with_context(|| cluster.recent_output())?;
+    load.send_for(PHASE_DURATION)?;
+    cluster.start_broker(LOCAL_BROKER)?;
+    cluster.wait_until_ready(LOCAL_BROKER)?;
+    cluster.wait_until_in_sync(TOPIC)?;
+    wait_for_fetches_from("all comes from the rack again", &mut load, &consumer, |broker| {
+        broker == LOCAL_BROKER
+    })
+    .with_context(|| cluster.recent_output())?;
 
     let sent = load.sent();
-    let counted = load.end().with_context(|| cluster.notes())?;
-    let all = || Ok((records(&reader).len() >= sent).then_some(()));
-    until("all is read", LIMIT, all).with_context(|| reader.notes())?;
-    std::thread::sleep(SILENCE);
-    let read = records(&reader);
-    ensure!(read.len() == sent, "{} of {sent} were read", read.len());
-    judge::unbroken_partitions(&read).map_err(|wrong| anyhow!(wrong))?;
-    let near: usize = reader.look(|events| {
-        let near = events.iter().filter_map(|heard| match heard.event {
-            Event::Fetched { broker: NEAR, records, .. } => Some(records),
+    let count = load.finish().with_context(|| cluster.recent_output())?;
+    let is_complete = || Ok((records(&consumer).len() >= sent).then_some(()));
+    wait_until("all is read", TIMEOUT, is_complete).with_context(|| consumer.recent_output())?;
+    std::thread::sleep(DUPLICATE_WAIT);
+    let consumed = records(&consumer);
+    ensure!(consumed.len() == sent, "{} of {sent} were read", consumed.len());
+    checks::partitions_are_contiguous(&consumed).map_err(|error| anyhow!(error))?;
+    let same_rack: usize = consumer.with_events(|events| {
+        let same_rack = events.iter().filter_map(|entry| match entry.event {
+            Event::Fetched { broker: LOCAL_BROKER, records, .. } => Some(records),
             _ => None,
         });
-        near.sum()
+        same_rack.sum()
     });
-    println!("{counted} orders, {near} of them from the rack, none lost, duplicated or reordered");
-    reader.stop().map(drop)
+    println!(
+        "{count} orders, {same_rack} of them from the rack, none lost, duplicated or reordered"
+    );
+    consumer.stop().map(drop)
 }

@@ -15,7 +15,7 @@ pub struct Now {
 
 impl Now {
     /// What `clock` shows.
-    pub fn of(clock: &dyn world::Clock) -> Self {
+    pub fn from_clock(clock: &dyn world::Clock) -> Self {
         Self { wall_ms: clock.wall_ms(), tick: clock.tick() }
     }
 
@@ -27,11 +27,11 @@ impl Now {
 
 /// `ms` since the Unix epoch as RFC 3339, in whole seconds.
 pub(crate) fn rfc3339(ms: i64) -> String {
-    let at = Timestamp::from_millisecond(ms).unwrap_or(Timestamp::UNIX_EPOCH);
-    at.round(Unit::Second).unwrap_or(at).to_string()
+    let timestamp = Timestamp::from_millisecond(ms).unwrap_or(Timestamp::UNIX_EPOCH);
+    timestamp.round(Unit::Second).unwrap_or(timestamp).to_string()
 }
 
 /// Milliseconds since the Unix epoch of an RFC 3339 text.
-pub(crate) fn millis(text: &str) -> Option<i64> {
+pub(crate) fn parse_rfc3339(text: &str) -> Option<i64> {
     text.parse::<Timestamp>().ok().map(Timestamp::as_millisecond)
 }

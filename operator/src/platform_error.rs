@@ -3,7 +3,7 @@
 use std::pin::Pin;
 
 /// What a platform gives back for work that takes time.
-pub type Working<'a, T> = Pin<Box<dyn Future<Output = Result<T, PlatformError>> + 'a>>;
+pub type PlatformFuture<'a, T> = Pin<Box<dyn Future<Output = Result<T, PlatformError>> + 'a>>;
 
 /// Why the platform did not do what was asked. It is tried again.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

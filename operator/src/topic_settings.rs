@@ -7,7 +7,7 @@ use crds::topic::{Compression, Durability, TopicReason};
 
 /// Something that was declared and is not done.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Refused {
+pub struct Rejection {
     /// In one word.
     pub reason: TopicReason,
     /// In a sentence, with a hint.
@@ -20,65 +20,65 @@ pub struct Refused {
 /// # Errors
 /// `InvalidSpec` if an amount or a span cannot be read, `InvalidConfig` if the table of settings
 /// (`config::topic`) does not know a key or takes no such value.
-pub fn settings(spec: &TopicSpec) -> Result<BTreeMap<String, String>, Refused> {
+pub fn settings(spec: &TopicSpec) -> Result<BTreeMap<String, String>, Rejection> {
     let mut settings = spec.config.clone();
-    let mut put = |key: &str, value: String| settings.insert(key.to_owned(), value);
+    let mut set = |key: &str, value: String| settings.insert(key.to_owned(), value);
     let retention = spec.retention.clone().unwrap_or_default();
     if let Some(time) = &retention.time {
         let ms = time.millis().map_err(|e| invalid("spec.retention.time", &e))?;
-        put("retention.ms", ms.to_string());
+        set("retention.ms", ms.to_string());
     }
     if let Some(bytes) = &retention.bytes {
         let bytes = bytes.bytes().map_err(|e| invalid("spec.retention.bytes", &e))?;
-        put("retention.bytes", bytes.to_string());
+        set("retention.bytes", bytes.to_string());
     }
     if let Some(tiering) = &spec.tiering {
-        put("remote.storage.enable", tiering.enabled.to_string());
+        set("remote.storage.enable", tiering.enabled.to_string());
         if let Some(time) = &tiering.local_time {
             let ms = time.millis().map_err(|e| invalid("spec.tiering.localTime", &e))?;
-            put("local.retention.ms", ms.to_string());
+            set("local.retention.ms", ms.to_string());
         }
         if let Some(bytes) = &tiering.local_bytes {
             let bytes = bytes.bytes().map_err(|e| invalid("spec.tiering.localBytes", &e))?;
-            put("local.retention.bytes", bytes.to_string());
+            set("local.retention.bytes", bytes.to_string());
         }
     }
-    if let Some(least) = spec.min_in_sync_replicas {
-        put("min.insync.replicas", least.to_string());
+    if let Some(min_isr) = spec.min_in_sync_replicas {
+        set("min.insync.replicas", min_isr.to_string());
     }
     if let Some(bytes) = &spec.max_message_bytes {
         let bytes = bytes.bytes().map_err(|e| invalid("spec.maxMessageBytes", &e))?;
-        put("max.message.bytes", bytes.to_string());
+        set("max.message.bytes", bytes.to_string());
     }
     if let Some(compression) = spec.compression {
-        put("compression.type", compression_name(compression).to_owned());
+        set("compression.type", compression_name(compression).to_owned());
     }
     if let Some(durability) = spec.durability {
         let name = match durability {
             Durability::Replicated => "replicated",
             Durability::Fsync => "fsync",
         };
-        put("klamm.durability", name.to_owned());
+        set("klamm.durability", name.to_owned());
     }
     if let Some(it) = &spec.validation {
-        put("klamm.schema.validation.mode", format!("{:?}", it.mode).to_lowercase());
+        set("klamm.schema.validation.mode", format!("{:?}", it.mode).to_lowercase());
         for (part, level, subject) in
             [("key", it.key, &it.key_subject), ("value", it.value, &it.value_subject)]
         {
-            put(&format!("klamm.schema.{part}.validation"), format!("{level:?}").to_lowercase());
+            set(&format!("klamm.schema.{part}.validation"), format!("{level:?}").to_lowercase());
             if let Some(subject) = subject {
-                put(&format!("klamm.schema.{part}.subject"), subject.clone());
+                set(&format!("klamm.schema.{part}.subject"), subject.clone());
             }
         }
     }
     settings.retain(|key, _| !spec.unmanaged_config.contains(key));
     if let Err(error) = config::validate_topic_config(&settings) {
-        return Err(Refused { reason: TopicReason::InvalidConfig, message: error.to_string() });
+        return Err(Rejection { reason: TopicReason::InvalidConfig, message: error.to_string() });
     }
     // As brokers tell them: `compact, delete` would count as changed by somebody, at each look.
     for (key, value) in &mut settings {
-        if let Ok(row) = config::rows::topic::find(key) {
-            *value = row.canonical(value);
+        if let Ok(setting) = config::rows::topic::find(key) {
+            *value = setting.canonical(value);
         }
     }
     Ok(settings)
@@ -95,6 +95,6 @@ fn compression_name(compression: Compression) -> &'static str {
     }
 }
 
-fn invalid(path: &str, error: &dyn std::error::Error) -> Refused {
-    Refused { reason: TopicReason::InvalidSpec, message: format!("{path}: {error}") }
+fn invalid(path: &str, error: &dyn std::error::Error) -> Rejection {
+    Rejection { reason: TopicReason::InvalidSpec, message: format!("{path}: {error}") }
 }

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use anyhow::{Result, bail};
 
-use crate::programs::{self, Passed};
+use crate::programs::{self, ProgramArgs};
 
 /// A name and a description.
 type Program = (&'static str, &'static str);
@@ -41,7 +41,7 @@ const BENCHMARKS: &[Program] = &[
 /// Runs the check that the first argument names.
 pub(crate) fn check(root: &Path, mut arguments: Vec<String>) -> Result<()> {
     match take_name(CHECKS, &mut arguments) {
-        Some(name) => programs::harm(root, name, &Passed { arguments }),
+        Some(name) => programs::run_check(root, name, &ProgramArgs { arguments }),
         None => list_or_fail(CHECKS, "check", &arguments),
     }
 }
@@ -50,7 +50,7 @@ pub(crate) fn check(root: &Path, mut arguments: Vec<String>) -> Result<()> {
 pub(crate) fn bench(root: &Path, mut arguments: Vec<String>) -> Result<()> {
     let is_default = arguments.first().is_none_or(|it| it.starts_with('-') && it != "--list");
     match take_name(BENCHMARKS, &mut arguments).or(is_default.then_some(BENCHMARKS[0].0)) {
-        Some(name) => programs::measure(root, name, &Passed { arguments }),
+        Some(name) => programs::run_benchmark(root, name, &ProgramArgs { arguments }),
         None => list_or_fail(BENCHMARKS, "bench", &arguments),
     }
 }

@@ -4,56 +4,65 @@
 
 /// A value of a chart.
 #[derive(Debug, PartialEq, Eq)]
-struct Described {
+struct ChartValue {
     name: String,
     default: String,
-    about: String,
+    description: String,
 }
 
 /// The values of a chart that are described, by their names in full.
-fn described(values: &str) -> Vec<Described> {
-    let (mut found, mut about) = (Vec::new(), String::new());
+fn documented_values(values: &str) -> Vec<ChartValue> {
+    let (mut documented, mut description) = (Vec::new(), String::new());
     // The keys above, each with how far it is indented.
-    let mut above: Vec<(usize, &str)> = Vec::new();
+    let mut parents: Vec<(usize, &str)> = Vec::new();
     for line in values.lines() {
         let text = line.trim_start();
         let indent = line.len() - text.len();
         if let Some(first) = text.strip_prefix("# -- ") {
-            first.clone_into(&mut about);
-        } else if let Some(more) = text.strip_prefix("# ").filter(|_| !about.is_empty()) {
-            about = format!("{about} {more}");
+            first.clone_into(&mut description);
+        } else if let Some(continuation) =
+            text.strip_prefix("# ").filter(|_| !description.is_empty())
+        {
+            description = format!("{description} {continuation}");
         } else if let Some((key, default)) = text.split_once(':') {
-            above.retain(|(of, _)| *of < indent);
-            above.push((indent, key));
-            let about = std::mem::take(&mut about);
-            if !about.is_empty() {
-                let name = above.iter().map(|(_, key)| *key).collect::<Vec<_>>().join(".");
-                found.push(Described { name, default: default.trim().to_owned(), about });
+            parents.retain(|(parent_indent, _)| *parent_indent < indent);
+            parents.push((indent, key));
+            let description = std::mem::take(&mut description);
+            if !description.is_empty() {
+                let name = parents.iter().map(|(_, key)| *key).collect::<Vec<_>>().join(".");
+                documented.push(ChartValue {
+                    name,
+                    default: default.trim().to_owned(),
+                    description,
+                });
             }
         }
     }
-    found
+    documented
 }
 
 /// The README of a chart.
 fn readme(chart: &str, values: &str) -> String {
     let field = |name: &str| {
-        let of = chart.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(": "));
-        of.unwrap_or_default().to_owned()
+        let value = chart.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(": "));
+        value.unwrap_or_default().to_owned()
     };
-    let (name, about, kubernetes) = (field("name"), field("description"), field("kubeVersion"));
+    let (name, description, kubernetes) =
+        (field("name"), field("description"), field("kubeVersion"));
     let mut text = format!(
-        "# {name}\n\n{about}\n\nRequires Kubernetes {}.\n\n```sh\nhelm install {name} charts/{name} --namespace \
+        "# {name}\n\n{description}\n\nRequires Kubernetes {}.\n\n```sh\nhelm install {name} charts/{name} --namespace \
          klamm-system --create-namespace\n```\n",
         format_args!(
             "{} or later",
             kubernetes.trim_matches('"').trim_start_matches(">=").trim_end_matches("-0")
         ),
     );
-    let rows = described(values);
+    let rows = documented_values(values);
     if !rows.is_empty() {
         text += "\n## Values\n\n| Value | Default | Description |\n| --- | --- | --- |\n";
-        let row = |it: &Described| format!("| `{}` | `{}` | {} |\n", it.name, it.default, it.about);
+        let row = |it: &ChartValue| {
+            format!("| `{}` | `{}` | {} |\n", it.name, it.default, it.description)
+        };
         text.extend(rows.iter().map(row));
     }
     text + "\nGenerated from `Chart.yaml` and `values.yaml`: `KLAMM_UPDATE=1 cargo test -p xtask charts`.\n"
@@ -66,31 +75,31 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_value_has_its_name_in_full_and_all_of_its_comment() {
+    fn values_have_full_names_and_multiline_descriptions() {
         let values = "# of nothing\nimage:\n  # -- Where it\n  # lies\n  repository: klamm\n# -- How many\nreplicas: 1\nrest: {}\n";
-        let row = |name: &str, default: &str, about: &str| Described {
+        let row = |name: &str, default: &str, description: &str| ChartValue {
             name: name.to_owned(),
             default: default.to_owned(),
-            about: about.to_owned(),
+            description: description.to_owned(),
         };
-        let wanted =
+        let expected =
             [row("image.repository", "klamm", "Where it lies"), row("replicas", "1", "How many")];
-        assert_eq!(described(values), wanted);
+        assert_eq!(documented_values(values), expected);
     }
 
     #[test]
-    fn the_readmes_are_fresh() {
+    fn chart_readmes_are_up_to_date() {
         let charts = Path::new(env!("CARGO_MANIFEST_DIR")).join("../charts");
         for name in ["klamm-crds", "klamm-operator"] {
-            let folder = charts.join(name);
-            let chart = std::fs::read_to_string(folder.join("Chart.yaml")).expect("a chart");
-            let values = std::fs::read_to_string(folder.join("values.yaml")).unwrap_or_default();
-            let (file, wanted) = (folder.join("README.md"), readme(&chart, &values));
+            let dir = charts.join(name);
+            let chart = std::fs::read_to_string(dir.join("Chart.yaml")).expect("a chart");
+            let values = std::fs::read_to_string(dir.join("values.yaml")).unwrap_or_default();
+            let (file, expected) = (dir.join("README.md"), readme(&chart, &values));
             if std::env::var_os("KLAMM_UPDATE").is_some() {
-                std::fs::write(&file, &wanted).expect("the repository is writable");
+                std::fs::write(&file, &expected).expect("the repository is writable");
             }
-            let found = std::fs::read_to_string(&file).unwrap_or_default();
-            assert!(found == wanted, "{} is stale", file.display());
+            let actual = std::fs::read_to_string(&file).unwrap_or_default();
+            assert!(actual == expected, "{} is stale", file.display());
         }
     }
 }

@@ -43,27 +43,27 @@ pub(crate) fn run(root: &Path, args: &Args) -> Result<()> {
     for name in &args.clients {
         ensure!(CLIENTS.contains(&name.as_str()), "no client {name}; there are {CLIENTS:?}");
     }
-    let scratch = tempfile::tempdir()?;
-    let report = scratch.path().join("report.jsonl");
+    let temp = tempfile::tempdir()?;
+    let report = temp.path().join("report.jsonl");
     let mut tests = vec!["--test", "processes"];
     let filters: Vec<String> = args
         .clients
         .iter()
         .map(|name| format!("clients::{}_tells", name.replace('-', "_")))
         .collect();
-    let mut told = Ok(());
+    let mut result = Ok(());
     if args.kills == 0 || !args.clients.is_empty() {
         tests.extend(["--", "--test-threads=1", "--nocapture"]);
         tests.extend(filters.iter().map(String::as_str));
         tests.extend(filters.is_empty().then_some("clients::"));
-        told = cargo(root, args, &report, &tests);
+        result = cargo(root, args, &report, &tests);
         print(&report)?;
     }
     if args.kills > 0 {
         let kills = ["--test", "processes", "--", "kill9::", "--nocapture"];
-        told = told.and(cargo(root, args, &report, &kills));
+        result = result.and(cargo(root, args, &report, &kills));
     }
-    told
+    result
 }
 
 fn cargo(root: &Path, args: &Args, report: &Path, tests: &[&str]) -> Result<()> {
@@ -98,8 +98,8 @@ fn print_table(brokers: u16, rows: &[&Row]) {
     let cell = |line: usize, client: &str| {
         rows.iter().rfind(|row| row.line == line && row.client == client)
     };
-    let how = if brokers == 1 { "1 broker" } else { "brokers are killed one after another" };
-    println!("\n{how}:\n\n| line | {} |", CLIENTS.join(" | "));
+    let heading = if brokers == 1 { "1 broker" } else { "brokers are killed one after another" };
+    println!("\n{heading}:\n\n| line | {} |", CLIENTS.join(" | "));
     println!("| --- |{}", " --- |".repeat(CLIENTS.len()));
     for (line, claim) in &claims {
         let cells: Vec<&str> = CLIENTS
@@ -113,7 +113,7 @@ fn print_table(brokers: u16, rows: &[&Row]) {
         println!("{:>8} {:>2} {:<6} {}", row.client, row.line, row.outcome, row.detail);
     }
     let count = |outcome: &str| rows.iter().filter(|row| row.outcome == outcome).count();
-    let (whole, partly) = (count("ok"), count("partly"));
-    let (failed, absent) = (count("FAILED"), count("n/a"));
-    println!("cells: {whole} ok, {partly} partly, {failed} failed, {absent} n/a");
+    let (passed, partial) = (count("ok"), count("partly"));
+    let (failed, not_applicable) = (count("FAILED"), count("n/a"));
+    println!("cells: {passed} ok, {partial} partly, {failed} failed, {not_applicable} n/a");
 }

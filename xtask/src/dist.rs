@@ -70,7 +70,8 @@ pub(crate) fn run(root: &Path, args: &Args) -> Result<()> {
         files.iter().map(|(name, bytes)| format!("{}  {name}\n", image::digest(bytes))).collect();
     files.insert("SHA256SUMS".to_owned(), sums.into_bytes());
 
-    let output = args.output.clone().unwrap_or_else(|| crate::programs::target(root).join("dist"));
+    let output =
+        args.output.clone().unwrap_or_else(|| crate::programs::target_dir(root).join("dist"));
     fs::create_dir_all(&output).with_context(|| output.display().to_string())?;
     for (name, bytes) in &files {
         fs::write(output.join(name), bytes).with_context(|| name.clone())?;

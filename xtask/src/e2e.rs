@@ -7,20 +7,20 @@ use std::process::{Child, Command, Stdio};
 
 use anyhow::{Context, Result};
 
-use crate::programs::{self, Passed};
+use crate::programs::{self, ProgramArgs};
 
 /// With these nothing is tried, so nothing is built.
-const ONLY_TELLS: [&str; 3] = ["--help", "-h", "--list"];
+const INFO_FLAGS: [&str; 3] = ["--help", "-h", "--list"];
 
 /// No smoke scenario needs the StorageClass `local-path`, whose provisioner takes minutes to compile.
 const BUILD_FOR_SMOKE: &[&str] = &["build", "base", "helm"];
 
 /// The testbed's programs, while they are built.
-pub(crate) struct Building(Child);
+pub(crate) struct BackgroundBuild(Child);
 
 /// Builds the testbed's programs as long as nobody else needs the processor; who needs them before waits for this. Those that
 /// are there cost nothing.
-pub(crate) fn build_testbed_beside(root: &Path) -> Result<Building> {
+pub(crate) fn build_testbed_in_background(root: &Path) -> Result<BackgroundBuild> {
     let build = Command::new("chrt")
         .args(["--idle", "0", "e2e/kube/testbed"])
         .args(BUILD_FOR_SMOKE)
@@ -29,10 +29,10 @@ pub(crate) fn build_testbed_beside(root: &Path) -> Result<Building> {
         .process_group(0)
         .spawn()
         .context("cannot run chrt")?;
-    Ok(Building(build))
+    Ok(BackgroundBuild(build))
 }
 
-impl Drop for Building {
+impl Drop for BackgroundBuild {
     fn drop(&mut self) {
         if let Ok(None) = self.0.try_wait() {
             let group = format!("-{}", self.0.id());
@@ -43,28 +43,28 @@ impl Drop for Building {
 }
 
 /// Tries what is promised on a real Kubernetes: the testbed of `e2e/kube`, or the one that kubectl reaches.
-pub(crate) fn run(root: &Path, mut passed: Passed) -> Result<()> {
-    let given = |name: &str| {
-        let is_it = |it: &String| it.split('=').next() == Some(name);
-        passed.arguments.iter().any(is_it)
+pub(crate) fn run(root: &Path, mut args: ProgramArgs) -> Result<()> {
+    let has_flag = |name: &str| {
+        let is_flag = |it: &String| it.split('=').next() == Some(name);
+        args.arguments.iter().any(is_flag)
     };
-    let klamm = programs::target(root).join("debug/klamm");
-    if ONLY_TELLS.iter().any(|name| given(name)) {
-        return programs::harm_with(root, &klamm, "kube", &passed);
+    let klamm = programs::target_dir(root).join("debug/klamm");
+    if INFO_FLAGS.iter().any(|name| has_flag(name)) {
+        return programs::run_check_with(root, &klamm, "kube", &args);
     }
-    let is_smoke = given("--smoke");
-    if !given("--current-context") {
+    let is_smoke = has_flag("--smoke");
+    if !has_flag("--current-context") {
         let testbed = root.join("e2e/kube/testbed");
         let testbed = testbed.to_str().context("the clone's path is not text")?;
         crate::suite::command(root, testbed, if is_smoke { BUILD_FOR_SMOKE } else { &["build"] })?;
     }
-    if !given("--image") {
+    if !has_flag("--image") {
         // What every change is tried with waits for no build for release.
         let build = if is_smoke { crate::image::build_dev } else { crate::image::build_default };
-        passed.arguments.push(format!("--image={}", build(root)?.display()));
+        args.arguments.push(format!("--image={}", build(root)?.display()));
     }
     if is_smoke && std::env::var_os("KLAMM_BIN").is_none() {
-        return programs::harm_with(root, &klamm, "kube", &passed);
+        return programs::run_check_with(root, &klamm, "kube", &args);
     }
-    programs::harm(root, "kube", &passed)
+    programs::run_check(root, "kube", &args)
 }

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
 /// Where Debian keeps the authorities.
-const AUTHORITIES: &str = "/etc/ssl/certs/ca-certificates.crt";
+const CA_BUNDLE: &str = "/etc/ssl/certs/ca-certificates.crt";
 /// The user that pods run as, and everybody else.
 const PASSWD: &str = "root:x:0:0:root:/:/sbin/nologin\nklamm:x:65532:65532:klamm:/:/sbin/nologin\n";
 
@@ -56,16 +56,16 @@ impl Default for Args {
 
 /// Builds the image for this machine; gives its archive.
 pub(crate) fn build_default(root: &Path) -> Result<PathBuf> {
-    built(root, &Args::default())
+    build_archive(root, &Args::default())
 }
 
 /// Builds the image of the binary that tests use; gives its archive.
 pub(crate) fn build_dev(root: &Path) -> Result<PathBuf> {
-    let output = crate::programs::target(root).join("klamm-dev.tar");
-    built(root, &Args { profile: DEV.into(), output: Some(output), ..Args::default() })
+    let output = crate::programs::target_dir(root).join("klamm-dev.tar");
+    build_archive(root, &Args { profile: DEV.into(), output: Some(output), ..Args::default() })
 }
 
-fn built(root: &Path, args: &Args) -> Result<PathBuf> {
+fn build_archive(root: &Path, args: &Args) -> Result<PathBuf> {
     run(root, args)?;
     Ok(args.output(root))
 }
@@ -77,7 +77,7 @@ impl Args {
 
     fn output(&self, root: &Path) -> PathBuf {
         let name = format!("{}-{}.tar", self.program(), self.arch);
-        self.output.clone().unwrap_or_else(|| crate::programs::target(root).join(name))
+        self.output.clone().unwrap_or_else(|| crate::programs::target_dir(root).join(name))
     }
 }
 
@@ -85,7 +85,7 @@ pub(crate) fn run(root: &Path, args: &Args) -> Result<()> {
     let binary = match (&args.binary, args.profile.as_str()) {
         (Some(binary), _) => binary.clone(),
         (None, _) if args.example => build_go(root, &args.arch)?,
-        (None, DEV) => build_to_test(root, &args.arch)?,
+        (None, DEV) => build_debug(root, &args.arch)?,
         (None, profile) => build(root, &args.arch, profile)?,
     };
     let size = fs::metadata(&binary).with_context(|| binary.display().to_string())?.len();
@@ -121,14 +121,14 @@ pub(crate) fn package(name: &str, arch: &str, program: &str, binary: &Path) -> R
         binary.display()
     );
     // It lists nothing for a static binary.
-    let listed =
+    let ldd_output =
         std::process::Command::new("ldd").arg(binary).output().context("cannot run ldd")?;
     let program = format!("usr/bin/{program}");
     archive(
         name,
         arch,
         &program,
-        &files(&program, binary, &libraries(&String::from_utf8(listed.stdout)?))?,
+        &files(&program, binary, &libraries(&String::from_utf8(ldd_output.stdout)?))?,
     )
 }
 
@@ -156,32 +156,32 @@ pub(crate) fn build(root: &Path, arch: &str, profile: &str) -> Result<PathBuf> {
     }
     let status = cargo.status().context("cannot run cargo")?;
     ensure!(status.success(), "the binary could not be built: {status}");
-    let binary = crate::programs::target(root).join(target).join(profile).join("klamm");
+    let binary = crate::programs::target_dir(root).join(target).join(profile).join("klamm");
     Ok(binary)
 }
 
 /// The binary that tests use, without what only a debugger reads.
-fn build_to_test(root: &Path, arch: &str) -> Result<PathBuf> {
-    let is_ours =
+fn build_debug(root: &Path, arch: &str) -> Result<PathBuf> {
+    let is_host_arch =
         matches!((arch, std::env::consts::ARCH), ("amd64", "x86_64") | ("arm64", "aarch64"));
-    ensure!(is_ours, "with --profile {DEV} the image is for this machine, and not for {arch}");
+    ensure!(is_host_arch, "with --profile {DEV} the image is for this machine, and not for {arch}");
     crate::suite::build_binaries(root)?;
-    let built = crate::programs::target(root).join("debug/klamm");
-    let binary = built.with_file_name("klamm-stripped");
+    let unstripped = crate::programs::target_dir(root).join("debug/klamm");
+    let binary = unstripped.with_file_name("klamm-stripped");
     let text = |path: &Path| path.to_str().map(str::to_owned).context("the path is not text");
-    let strip = ["--strip-debug", "-o", &text(&binary)?, &text(&built)?];
+    let strip = ["--strip-debug", "-o", &text(&binary)?, &text(&unstripped)?];
     crate::suite::command(root, "strip", &strip)?;
     Ok(binary)
 }
 
 /// The files among what `ldd` tells, as `libm.so.6 => /lib/x86_64-linux-gnu/libm.so.6 (0x…)`.
-fn libraries(told: &str) -> Vec<PathBuf> {
-    told.split_whitespace().filter(|word| word.starts_with('/')).map(PathBuf::from).collect()
+fn libraries(ldd_output: &str) -> Vec<PathBuf> {
+    ldd_output.split_whitespace().filter(|word| word.starts_with('/')).map(PathBuf::from).collect()
 }
 
 /// The example, as static as Klamm.
 fn build_go(root: &Path, arch: &str) -> Result<PathBuf> {
-    let binary = crate::programs::target(root).join(format!("klamm-orders-go-{arch}"));
+    let binary = crate::programs::target_dir(root).join(format!("klamm-orders-go-{arch}"));
     let status = std::process::Command::new("go")
         .args(["build", "-trimpath", "-buildvcs=false", "-o"])
         .arg(&binary)
@@ -201,11 +201,11 @@ fn files(
     libraries: &[PathBuf],
 ) -> Result<BTreeMap<String, (u32, Vec<u8>)>> {
     let read = |path: &Path| fs::read(path).with_context(|| path.display().to_string());
-    let authorities = fs::read(AUTHORITIES)
-        .with_context(|| format!("{AUTHORITIES}; hint: install ca-certificates"))?;
+    let ca_bundle = fs::read(CA_BUNDLE)
+        .with_context(|| format!("{CA_BUNDLE}; hint: install ca-certificates"))?;
     let mut files = BTreeMap::from([
         ("etc/passwd".to_owned(), (0o644, PASSWD.as_bytes().to_vec())),
-        ("etc/ssl/certs/ca-certificates.crt".to_owned(), (0o644, authorities)),
+        ("etc/ssl/certs/ca-certificates.crt".to_owned(), (0o644, ca_bundle)),
         (program.to_owned(), (0o755, read(binary)?)),
     ]);
     for library in libraries {
@@ -238,17 +238,17 @@ fn archive(
     });
     let config = serde_json::to_vec(&config)?;
     let config_digest = digest(&config);
-    let described = |media: &str, digest: &str, size: usize| json!({ "mediaType": media, "digest": format!("sha256:{digest}"), "size": size });
+    let descriptor = |media: &str, digest: &str, size: usize| json!({ "mediaType": media, "digest": format!("sha256:{digest}"), "size": size });
     let manifest = json!({
         "schemaVersion": 2,
         "mediaType": "application/vnd.oci.image.manifest.v1+json",
-        "config": described("application/vnd.oci.image.config.v1+json", &config_digest, config.len()),
-        "layers": [described("application/vnd.oci.image.layer.v1.tar", &layer_digest, layer.len())],
+        "config": descriptor("application/vnd.oci.image.config.v1+json", &config_digest, config.len()),
+        "layers": [descriptor("application/vnd.oci.image.layer.v1.tar", &layer_digest, layer.len())],
     });
     let manifest = serde_json::to_vec(&manifest)?;
     let manifest_digest = digest(&manifest);
     let mut entry =
-        described("application/vnd.oci.image.manifest.v1+json", &manifest_digest, manifest.len());
+        descriptor("application/vnd.oci.image.manifest.v1+json", &manifest_digest, manifest.len());
     entry["platform"] = json!({ "architecture": arch, "os": "linux" });
     let (_, tag) = name.rsplit_once(':').context("an image's name ends with :TAG")?;
     entry["annotations"] = json!({
@@ -289,21 +289,21 @@ fn reference(name: &str) -> String {
 
 fn layer(files: &BTreeMap<String, (u32, Vec<u8>)>) -> Result<Vec<u8>> {
     let mut tar = tar::Builder::new(Vec::new());
-    let mut folders: Vec<String> = Vec::new();
+    let mut dirs: Vec<String> = Vec::new();
     for path in files.keys() {
-        for (at, _) in path.match_indices('/') {
-            let folder = format!("{}/", &path[..at]);
-            if !folders.contains(&folder) {
-                folders.push(folder);
+        for (index, _) in path.match_indices('/') {
+            let dir = format!("{}/", &path[..index]);
+            if !dirs.contains(&dir) {
+                dirs.push(dir);
             }
         }
     }
-    for folder in folders {
-        append_folder(&mut tar, &folder, 0o755)?;
+    for dir in dirs {
+        append_dir(&mut tar, &dir, 0o755)?;
     }
-    append_folder(&mut tar, "tmp/", 0o1777)?;
+    append_dir(&mut tar, "tmp/", 0o1777)?;
     // A new Docker volume inherits the permissions of its mount point.
-    append_folder(&mut tar, "data/", 0o1777)?;
+    append_dir(&mut tar, "data/", 0o1777)?;
     for (path, (mode, bytes)) in files {
         append(&mut tar, path, *mode, bytes)?;
     }
@@ -322,7 +322,7 @@ pub(crate) fn append(
     Ok(tar.append_data(&mut header, path, bytes)?)
 }
 
-fn append_folder(tar: &mut tar::Builder<Vec<u8>>, path: &str, mode: u32) -> Result<()> {
+fn append_dir(tar: &mut tar::Builder<Vec<u8>>, path: &str, mode: u32) -> Result<()> {
     let mut header = tar::Header::new_gnu();
     header.set_entry_type(tar::EntryType::Directory);
     header.set_mode(mode);
@@ -342,19 +342,19 @@ pub(crate) fn digest(bytes: &[u8]) -> String {
 mod tests {
     use super::*;
 
-    fn made() -> Vec<u8> {
+    fn sample_archive() -> Vec<u8> {
         let files = BTreeMap::from([("usr/bin/klamm".to_owned(), (0o755, b"binary".to_vec()))]);
         archive("klamm:1", "amd64", "usr/bin/klamm", &files).expect("it is made")
     }
 
     #[test]
-    fn the_same_files_make_the_same_bytes() {
-        assert_eq!(digest(&made()), digest(&made()));
+    fn archive_is_reproducible() {
+        assert_eq!(digest(&sample_archive()), digest(&sample_archive()));
     }
 
     #[test]
-    fn every_digest_names_what_is_there() {
-        let bytes = made();
+    fn digests_match_their_blobs() {
+        let bytes = sample_archive();
         let mut tar = tar::Archive::new(bytes.as_slice());
         let mut parts = BTreeMap::new();
         for entry in tar.entries().expect("an archive") {
@@ -373,22 +373,22 @@ mod tests {
     }
 
     #[test]
-    fn a_name_is_what_container_runtimes_call_it() {
+    fn image_names_expand_to_full_references() {
         assert_eq!(reference("klamm:1"), "docker.io/library/klamm:1");
         assert_eq!(reference("acme/klamm:1"), "docker.io/acme/klamm:1");
         assert_eq!(reference("ghcr.io/acme/klamm:1"), "ghcr.io/acme/klamm:1");
     }
 
     #[test]
-    fn libraries_are_found_in_what_ldd_tells() {
-        let told = "\tlinux-vdso.so.1 (0x7ffd)\n\tlibc.so.6 => /lib/x/libc.so.6 (0x7f)\n\t/lib64/ld.so.2 (0x7f)\n";
-        let found: Vec<String> =
-            libraries(told).iter().map(|it| it.display().to_string()).collect();
-        assert_eq!(found, ["/lib/x/libc.so.6", "/lib64/ld.so.2"]);
+    fn libraries_are_parsed_from_ldd_output() {
+        let ldd_output = "\tlinux-vdso.so.1 (0x7ffd)\n\tlibc.so.6 => /lib/x/libc.so.6 (0x7f)\n\t/lib64/ld.so.2 (0x7f)\n";
+        let paths: Vec<String> =
+            libraries(ldd_output).iter().map(|it| it.display().to_string()).collect();
+        assert_eq!(paths, ["/lib/x/libc.so.6", "/lib64/ld.so.2"]);
     }
 
     #[test]
-    fn the_user_is_the_one_of_the_pods() {
+    fn passwd_contains_the_pod_user() {
         assert!(PASSWD.contains(":65532:65532:"));
     }
 }

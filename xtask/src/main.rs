@@ -24,13 +24,13 @@ mod readme;
 #[path = "../../crates/sim/src/results.rs"]
 #[expect(dead_code, unreachable_pub, reason = "shared with two libraries")]
 mod results;
-mod storm;
+mod simulate;
 mod suite;
 mod tidy;
 
 use clap::{Parser, Subcommand};
 
-use programs::Passed;
+use programs::ProgramArgs;
 
 /// Development tasks for Klamm.
 #[derive(Parser)]
@@ -48,19 +48,19 @@ enum Command {
     Tidy,
     Codegen(codegen::Args),
     /// Run many simulator seeds with an optimized build. The first build is slow.
-    Simulate(Passed),
+    Simulate(ProgramArgs),
     Mutants(mutants::Args),
     Clients(clients::Args),
     Frames(frames::Args),
     /// Run a long check with real processes. Without a name, list the checks.
-    Check(Passed),
+    Check(ProgramArgs),
     /// Run the end-to-end tests on Kubernetes: the `e2e/kube` testbed or the current kubectl
     /// context.
-    E2e(Passed),
+    E2e(ProgramArgs),
     /// Run the README's commands in a fresh clone and check that every order arrives.
     Readme(readme::Args),
     /// Run a benchmark on an idle machine; by default the comparison with Apache Kafka. `--list` lists them.
-    Bench(Passed),
+    Bench(ProgramArgs),
     /// Check the time limits that the test suite leaves out. Requires an idle machine.
     Timings,
     Image(image::Args),
@@ -87,16 +87,16 @@ fn run(command: Command) -> anyhow::Result<()> {
         Command::Timings => suite::timings(root),
         Command::Tidy => tidy::run(root),
         Command::Test(args) => suite::run(root, &args),
-        Command::Bench(passed) => catalog::bench(root, passed.arguments),
-        Command::Check(passed) => catalog::check(root, passed.arguments),
+        Command::Bench(args) => catalog::bench(root, args.arguments),
+        Command::Check(args) => catalog::check(root, args.arguments),
         Command::Alias(arguments) => catalog::alias(root, arguments),
         Command::Clients(args) => clients::run(root, &args),
         Command::Dist(args) => dist::run(root, &args),
-        Command::E2e(passed) => e2e::run(root, passed),
+        Command::E2e(args) => e2e::run(root, args),
         Command::Frames(args) => frames::run(root, &args),
         Command::Image(args) => image::run(root, &args),
         Command::Mutants(args) => mutants::run(root, &args),
         Command::Readme(args) => readme::run(root, &args),
-        Command::Simulate(passed) => storm::run(root, &passed),
+        Command::Simulate(args) => simulate::run(root, &args),
     }
 }

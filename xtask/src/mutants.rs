@@ -50,33 +50,35 @@ struct Mutant {
     name: String,
     patch: PathBuf,
     property: String,
-    judge: Judge,
+    detector: Detector,
 }
 
 /// What must notice a mutant.
-enum Judge {
+enum Detector {
     /// The storm, with so many brokers; in all seeds, or in those with a bucket.
-    Storm { brokers: usize, needs_bucket: bool, workload: String },
+    Simulator { brokers: usize, needs_bucket: bool, workload: String },
     /// A test of a package.
     Tests { package: String },
 }
 
 /// A mutant that was caught, as a line of the campaign's file.
 #[derive(Serialize, Deserialize)]
-struct Caught {
+struct CaughtMutant {
     commit: String,
     mutant: String,
     /// The patch, by git's hash of it.
     patch: String,
     property: String,
-    by: By,
+    #[serde(rename = "by")]
+    detection: Detection,
 }
 
 /// Where the property failed.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-enum By {
-    Storm {
+enum Detection {
+    #[serde(rename = "storm")]
+    Simulator {
         brokers: usize,
         seed: u64,
         #[serde(default = "default_workload")]
@@ -93,7 +95,7 @@ fn default_workload() -> String {
 
 /// What the tree without a mutant has to pass.
 #[derive(Default)]
-struct Needed {
+struct ControlRuns {
     /// How many seeds, by the number of brokers and the workload.
     seeds: BTreeMap<(usize, String), u64>,
     /// Tests, by package.
@@ -103,29 +105,30 @@ struct Needed {
 /// Tries all mutants, then the tree as it is with as many seeds as the slowest of them took.
 pub(crate) fn run(root: &Path, args: &Args) -> Result<()> {
     let mutants = find(root, &args.mutants)?;
-    let scratch = Scratch::make(root)?;
-    let before: Vec<Caught> = results::read(args.resume.as_deref())?;
+    let worktree = Worktree::create(root)?;
+    let previous: Vec<CaughtMutant> = results::read(args.resume.as_deref())?;
     let mut failures = Vec::new();
-    let mut needed = Needed::default();
+    let mut control = ControlRuns::default();
     for mutant in &mutants {
         let patch = git(root, &["hash-object", &mutant.patch.display().to_string()])?;
-        if let Some(caught) = before.iter().find(|c| c.mutant == mutant.name && c.patch == patch) {
-            println!("{}: was caught by {}{}", mutant.name, caught.property, caught.by);
-            needed.add(caught);
+        if let Some(caught) = previous.iter().find(|c| c.mutant == mutant.name && c.patch == patch)
+        {
+            println!("{}: was caught by {}{}", mutant.name, caught.property, caught.detection);
+            control.add(caught);
             continue;
         }
         println!("── {}: must break {}", mutant.name, mutant.property);
-        match scratch.catch(mutant, args) {
-            Ok(by) => {
-                println!("{}: caught by {}{by}", mutant.name, mutant.property);
-                let caught = Caught {
-                    commit: scratch.commit.clone(),
+        match worktree.run_mutant(mutant, args) {
+            Ok(detection) => {
+                println!("{}: caught by {}{detection}", mutant.name, mutant.property);
+                let caught = CaughtMutant {
+                    commit: worktree.commit.clone(),
                     mutant: mutant.name.clone(),
                     patch,
                     property: mutant.property.clone(),
-                    by,
+                    detection,
                 };
-                needed.add(&caught);
+                control.add(&caught);
                 if let Some(file) = &args.resume {
                     results::append(file, &caught)?;
                 }
@@ -137,60 +140,62 @@ pub(crate) fn run(root: &Path, args: &Args) -> Result<()> {
         }
     }
     println!("── no mutant: must break nothing");
-    scratch.reset()?;
-    scratch.pass(args, &needed)?;
+    worktree.reset()?;
+    worktree.run_control(args, &control)?;
     println!("mutants: {} caught, {} not", mutants.len() - failures.len(), failures.len());
     if failures.is_empty() { Ok(()) } else { bail!("not caught: {}", failures.join(", ")) }
 }
 
-fn find(root: &Path, wanted: &[String]) -> Result<Vec<Mutant>> {
-    let folder = root.join(PATCHES);
+fn find(root: &Path, names: &[String]) -> Result<Vec<Mutant>> {
+    let dir = root.join(PATCHES);
     let mut mutants = Vec::new();
-    for entry in fs::read_dir(&folder).with_context(|| folder.display().to_string())? {
+    for entry in fs::read_dir(&dir).with_context(|| dir.display().to_string())? {
         let patch = entry?.path();
-        if patch.extension().is_none_or(|ending| ending != "patch") {
+        if patch.extension().is_none_or(|extension| extension != "patch") {
             continue;
         }
         let name = patch.file_stem().unwrap_or_default().to_string_lossy().into_owned();
-        if !wanted.is_empty() && !wanted.contains(&name) {
+        if !names.is_empty() && !names.contains(&name) {
             continue;
         }
         let text = fs::read_to_string(&patch)?;
         mutants.push(Mutant::read(name, patch, &text)?);
     }
-    if let Some(missing) = wanted.iter().find(|name| mutants.iter().all(|m| m.name != **name)) {
+    if let Some(missing) = names.iter().find(|name| mutants.iter().all(|m| m.name != **name)) {
         bail!("there is no mutant called {missing}");
     }
     if mutants.is_empty() {
-        bail!("{}: no patches", folder.display());
+        bail!("{}: no patches", dir.display());
     }
-    mutants.sort_by(|one, two| one.name.cmp(&two.name));
+    mutants.sort_by(|a, b| a.name.cmp(&b.name));
     Ok(mutants)
 }
 
 impl Mutant {
     fn read(name: String, patch: PathBuf, text: &str) -> Result<Self> {
         let head = text.lines().take_while(|line| !line.starts_with("diff "));
-        let said: BTreeMap<&str, &str> = head.filter_map(|line| line.split_once(": ")).collect();
-        let property = said.get("Property");
+        let headers: BTreeMap<&str, &str> = head.filter_map(|line| line.split_once(": ")).collect();
+        let property = headers.get("Property");
         let property = property.with_context(|| format!("{name}: no line `Property: …`"))?;
-        let judge = match (said.get("Tests"), said.get("Brokers")) {
-            (Some(package), None) => Judge::Tests { package: (*package).to_owned() },
-            (None, brokers) => Judge::Storm {
+        let detector = match (headers.get("Tests"), headers.get("Brokers")) {
+            (Some(package), None) => Detector::Tests { package: (*package).to_owned() },
+            (None, brokers) => Detector::Simulator {
                 brokers: brokers.map_or(Ok(1), |n| n.parse())?,
-                needs_bucket: said.get("Bucket").map_or(Ok(false), |it| it.parse())?,
-                workload: said.get("Workload").map_or_else(default_workload, ToString::to_string),
+                needs_bucket: headers.get("Bucket").map_or(Ok(false), |it| it.parse())?,
+                workload: headers
+                    .get("Workload")
+                    .map_or_else(default_workload, ToString::to_string),
             },
             (Some(_), Some(_)) => bail!("{name}: either tests or the storm must notice"),
         };
-        Ok(Self { name, patch, property: (*property).to_owned(), judge })
+        Ok(Self { name, patch, property: (*property).to_owned(), detector })
     }
 }
 
-impl std::fmt::Display for By {
+impl std::fmt::Display for Detection {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            Self::Storm { brokers, seed, .. } => {
+            Self::Simulator { brokers, seed, .. } => {
                 write!(f, " in seed {seed} with {brokers} brokers")
             }
             Self::Tests { package } => write!(f, ", a test of {package}"),
@@ -198,14 +203,14 @@ impl std::fmt::Display for By {
     }
 }
 
-impl Needed {
-    fn add(&mut self, caught: &Caught) {
-        match &caught.by {
-            By::Storm { brokers, seed, workload } => {
+impl ControlRuns {
+    fn add(&mut self, caught: &CaughtMutant) {
+        match &caught.detection {
+            Detection::Simulator { brokers, seed, workload } => {
                 let seeds = self.seeds.entry((*brokers, workload.clone())).or_default();
                 *seeds = (*seeds).max(seed + 1);
             }
-            By::Tests { package } => {
+            Detection::Tests { package } => {
                 self.tests.insert((package.clone(), caught.property.clone()));
             }
         }
@@ -213,16 +218,16 @@ impl Needed {
 }
 
 /// A work tree of its own, with its own target folder, which stays for the next time.
-struct Scratch {
+struct Worktree {
     tree: PathBuf,
     target: PathBuf,
     /// The commit to be mutated.
     commit: String,
 }
 
-impl Scratch {
-    fn make(root: &Path) -> Result<Self> {
-        let cache = crate::programs::cache()?;
+impl Worktree {
+    fn create(root: &Path) -> Result<Self> {
+        let cache = crate::programs::cache_dir()?;
         let (tree, target) = (cache.join("mutants/tree"), cache.join("mutants/target"));
         let commit = git(root, &["rev-parse", "HEAD"])?;
         let text = tree.to_str().context("the cache's path is not text")?;
@@ -244,7 +249,7 @@ impl Scratch {
         command(&self.tree, "git", &["reset", "--quiet", "--hard", &self.commit])
     }
 
-    fn storm(&self) -> String {
+    fn simulator(&self) -> String {
         self.target.join("debug/simulate").display().to_string()
     }
 
@@ -256,28 +261,33 @@ impl Scratch {
     }
 
     /// Applies the mutant, and says where its property fails.
-    fn catch(&self, mutant: &Mutant, args: &Args) -> Result<By> {
+    fn run_mutant(&self, mutant: &Mutant, args: &Args) -> Result<Detection> {
         self.reset()?;
         let patch = mutant.patch.to_str().context("the patch's path is not text")?;
         command(&self.tree, "git", &["apply", patch]).context("the patch no longer applies")?;
-        match &mutant.judge {
-            &Judge::Storm { brokers, needs_bucket, ref workload } => {
-                let seed =
-                    self.first_broken(&mutant.property, brokers, needs_bucket, workload, args)?;
-                Ok(By::Storm { brokers, seed, workload: workload.clone() })
+        match &mutant.detector {
+            &Detector::Simulator { brokers, needs_bucket, ref workload } => {
+                let seed = self.first_failing_seed(
+                    &mutant.property,
+                    brokers,
+                    needs_bucket,
+                    workload,
+                    args,
+                )?;
+                Ok(Detection::Simulator { brokers, seed, workload: workload.clone() })
             }
-            Judge::Tests { package } => {
-                let verdict = self.test(package, &mutant.property)?;
-                if verdict != Verdict::Failed {
-                    bail!("not caught: the test has {verdict:?}");
+            Detector::Tests { package } => {
+                let result = self.test(package, &mutant.property)?;
+                if result != TestResult::Failed {
+                    bail!("not caught: the test has {result:?}");
                 }
-                Ok(By::Tests { package: package.clone() })
+                Ok(Detection::Tests { package: package.clone() })
             }
         }
     }
 
     /// The first seed in which the property fails.
-    fn first_broken(
+    fn first_failing_seed(
         &self,
         property: &str,
         brokers: usize,
@@ -287,24 +297,24 @@ impl Scratch {
     ) -> Result<u64> {
         self.build().context("the mutant does not compile")?;
         let (seeds, brokers) = (format!("0..{}", args.seeds), brokers.to_string());
-        let output = Command::new(self.storm())
+        let output = Command::new(self.simulator())
             .args(["--seeds", &seeds, "--brokers", &brokers, "--jobs", &args.jobs.to_string()])
             .args(["--until", property])
             .args(needs_bucket.then_some("--bucket"))
             .args(["--workload", workload])
             .current_dir(&self.tree)
             .output()?;
-        let told = String::from_utf8_lossy(&output.stdout);
+        let stdout = String::from_utf8_lossy(&output.stdout);
         if !output.status.success() {
             bail!("not caught in {} seeds", args.seeds);
         }
-        let sentence = format!("{property} is broken in seed ");
-        let seed = told.lines().find_map(|line| line.strip_prefix(&sentence));
+        let prefix = format!("{property} is broken in seed ");
+        let seed = stdout.lines().find_map(|line| line.strip_prefix(&prefix));
         seed.context("the storm does not say which seed")?.parse().context("the seed is no number")
     }
 
     /// Runs one test.
-    fn test(&self, package: &str, name: &str) -> Result<Verdict> {
+    fn test(&self, package: &str, name: &str) -> Result<TestResult> {
         let target = self.target.to_str().context("the cache's path is not text")?;
         let arguments = ["test", "--quiet", "--package", package, "--target-dir", target];
         let compiled = Command::new("cargo")
@@ -318,30 +328,30 @@ impl Scratch {
         let mut test = Command::new("cargo");
         test.args(arguments).args(["--no-fail-fast", "--", name]).current_dir(&self.tree);
         let output = test.output()?;
-        let told = String::from_utf8_lossy(&output.stdout);
-        let counts = |count: &str| told.lines().any(|line| is_counted(line, count));
-        Ok(match (counts("failed"), counts("passed")) {
-            (true, _) => Verdict::Failed,
-            (false, true) => Verdict::Passed,
-            (false, false) => Verdict::NotRun,
+        let stdout = String::from_utf8_lossy(&output.stdout);
+        let has_any = |count: &str| stdout.lines().any(|line| has_nonzero_count(line, count));
+        Ok(match (has_any("failed"), has_any("passed")) {
+            (true, _) => TestResult::Failed,
+            (false, true) => TestResult::Passed,
+            (false, false) => TestResult::NotRun,
         })
     }
 
     /// The tree as it is passes all that the mutants needed to be caught.
-    fn pass(&self, args: &Args, needed: &Needed) -> Result<()> {
+    fn run_control(&self, args: &Args, control: &ControlRuns) -> Result<()> {
         self.build()?;
-        for ((brokers, workload), seeds) in &needed.seeds {
+        for ((brokers, workload), seeds) in &control.seeds {
             let (seeds, brokers) = (format!("0..{seeds}"), brokers.to_string());
             let jobs = args.jobs.to_string();
             let mut arguments =
                 vec!["--seeds", &seeds, "--brokers", &brokers, "--jobs", &jobs, "--fail-fast"];
             arguments.extend(["--workload", workload]);
-            command(&self.tree, &self.storm(), &arguments)?;
+            command(&self.tree, &self.simulator(), &arguments)?;
         }
-        for (package, name) in &needed.tests {
-            let verdict = self.test(package, name)?;
-            if verdict != Verdict::Passed {
-                bail!("{name} of {package} has {verdict:?} without a mutant");
+        for (package, name) in &control.tests {
+            let result = self.test(package, name)?;
+            if result != TestResult::Passed {
+                bail!("{name} of {package} has {result:?} without a mutant");
             }
         }
         Ok(())
@@ -350,32 +360,31 @@ impl Scratch {
 
 /// What became of a test.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Verdict {
+enum TestResult {
     Failed,
     Passed,
     NotRun,
 }
 
 /// Whether a summary such as `test result: ok. 1 passed; 0 failed; …` counts one at least.
-fn is_counted(line: &str, what: &str) -> bool {
+fn has_nonzero_count(line: &str, outcome: &str) -> bool {
     let Some(summary) = line.strip_prefix("test result: ") else { return false };
     let words: Vec<&str> = summary.split([' ', ';']).filter(|word| !word.is_empty()).collect();
-    let number = words.windows(2).find(|pair| pair[1] == what).map(|pair| pair[0]);
+    let number = words.windows(2).find(|pair| pair[1] == outcome).map(|pair| pair[0]);
     number.is_some_and(|number| number.parse::<u32>().is_ok_and(|count| count > 0))
 }
 
 /// What git says.
-fn git(folder: &Path, arguments: &[&str]) -> Result<String> {
-    let output = Command::new("git").args(arguments).current_dir(folder).output()?;
+fn git(dir: &Path, arguments: &[&str]) -> Result<String> {
+    let output = Command::new("git").args(arguments).current_dir(dir).output()?;
     ensure!(output.status.success(), "git {}: {}", arguments.join(" "), output.status);
     Ok(String::from_utf8(output.stdout)?.trim().to_owned())
 }
 
 /// Whether `tree` is a work tree of the repository at `root`.
 fn belongs_to(tree: &Path, root: &Path) -> bool {
-    let common = |folder: &Path| {
-        git(folder, &["rev-parse", "--path-format=absolute", "--git-common-dir"]).ok()
-    };
+    let common =
+        |dir: &Path| git(dir, &["rev-parse", "--path-format=absolute", "--git-common-dir"]).ok();
     tree.join(".git").is_file() && common(tree).is_some() && common(tree) == common(root)
 }
 
@@ -388,15 +397,15 @@ mod tests {
     }
 
     #[test]
-    fn the_lines_above_a_patch_say_what_must_notice_it() {
-        let storm = |head| match read(head).map(|mutant| mutant.judge) {
-            Ok(Judge::Storm { brokers, needs_bucket, .. }) => Some((brokers, needs_bucket)),
+    fn patch_headers_select_the_detector() {
+        let simulator = |head| match read(head).map(|mutant| mutant.detector) {
+            Ok(Detector::Simulator { brokers, needs_bucket, .. }) => Some((brokers, needs_bucket)),
             _ => None,
         };
-        assert_eq!(storm("What.\n\nProperty: a"), Some((1, false)));
-        assert_eq!(storm("What.\n\nProperty: a\nBrokers: 3\nBucket: true"), Some((3, true)));
-        let judge = read("What.\n\nProperty: a\nTests: engine").map(|mutant| mutant.judge);
-        assert!(matches!(judge, Ok(Judge::Tests { package }) if package == "engine"));
+        assert_eq!(simulator("What.\n\nProperty: a"), Some((1, false)));
+        assert_eq!(simulator("What.\n\nProperty: a\nBrokers: 3\nBucket: true"), Some((3, true)));
+        let detector = read("What.\n\nProperty: a\nTests: engine").map(|mutant| mutant.detector);
+        assert!(matches!(detector, Ok(Detector::Tests { package }) if package == "engine"));
         assert!(read("What.").is_err());
         assert!(read("Property: a\nBrokers: 3\nTests: engine").is_err());
     }
@@ -414,9 +423,9 @@ mod tests {
     }
 
     #[test]
-    fn a_summary_counts_tests() {
+    fn test_summary_is_parsed() {
         let line = "test result: FAILED. 0 passed; 2 failed; 0 ignored; 0 measured";
-        assert!(is_counted(line, "failed") && !is_counted(line, "passed"));
-        assert!(!is_counted("running 2 tests", "failed"));
+        assert!(has_nonzero_count(line, "failed") && !has_nonzero_count(line, "passed"));
+        assert!(!has_nonzero_count("running 2 tests", "failed"));
     }
 }

@@ -8,52 +8,57 @@ use anyhow::{Context, Result, ensure};
 /// What is passed on.
 #[derive(clap::Args)]
 #[command(disable_help_flag = true)]
-pub(crate) struct Passed {
+pub(crate) struct ProgramArgs {
     /// Arguments for the program; `--help` lists them.
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
     pub(crate) arguments: Vec<String>,
 }
 
-impl Passed {
+impl ProgramArgs {
     /// Whether nothing is tried with these, so that nobody has to wait for a release build.
-    pub(crate) fn only_tells(&self) -> bool {
+    pub(crate) fn is_info_only(&self) -> bool {
         self.arguments.iter().any(|it| ["--help", "-h", "--report", "--rules"].contains(&&**it))
     }
 }
 
 /// Runs a part of `bench` that starts brokers.
-pub(crate) fn measure(root: &Path, part: &str, passed: &Passed) -> Result<()> {
+pub(crate) fn run_benchmark(root: &Path, name: &str, args: &ProgramArgs) -> Result<()> {
     crate::suite::command(root, "cargo", &["build", "--release", "-p", "klamm", "-p", "bench"])?;
-    let programs = target(root).join("release");
-    let program = |name: &str| programs.join(name).to_str().map(str::to_owned);
-    let bench = program("bench").context("the target folder's path is UTF-8")?;
-    let klamm = program("klamm").context("the target folder's path is UTF-8")?;
-    let mut arguments = vec![part, "--klamm", &klamm];
-    arguments.extend(passed.arguments.iter().map(String::as_str));
+    let programs = target_dir(root).join("release");
+    let path_of = |name: &str| programs.join(name).to_str().map(str::to_owned);
+    let bench = path_of("bench").context("the target folder's path is UTF-8")?;
+    let klamm = path_of("klamm").context("the target folder's path is UTF-8")?;
+    let mut arguments = vec![name, "--klamm", &klamm];
+    arguments.extend(args.arguments.iter().map(String::as_str));
     crate::suite::command(root, &bench, &arguments)
 }
 
 /// Runs a program of `e2e` against a release build of Klamm, or the one that `KLAMM_BIN` names.
-pub(crate) fn harm(root: &Path, program: &str, passed: &Passed) -> Result<()> {
+pub(crate) fn run_check(root: &Path, program: &str, args: &ProgramArgs) -> Result<()> {
     let klamm = match std::env::var_os("KLAMM_BIN") {
         Some(klamm) => klamm.into(),
-        None if passed.only_tells() => "klamm".into(),
+        None if args.is_info_only() => "klamm".into(),
         None => {
             crate::suite::command(root, "cargo", &["build", "--release", "-p", "klamm"])?;
-            target(root).join("release/klamm")
+            target_dir(root).join("release/klamm")
         }
     };
-    harm_with(root, &klamm, program, passed)
+    run_check_with(root, &klamm, program, args)
 }
 
 /// Runs a program of `e2e` against this binary of Klamm.
 ///
 /// Built like all that tests use: `cargo run -p e2e` would compile the dependencies with other features.
-pub(crate) fn harm_with(root: &Path, klamm: &Path, program: &str, passed: &Passed) -> Result<()> {
+pub(crate) fn run_check_with(
+    root: &Path,
+    klamm: &Path,
+    program: &str,
+    args: &ProgramArgs,
+) -> Result<()> {
     crate::suite::build_binaries(root)?;
-    let is_smoke = passed.arguments.iter().any(|it| it == "--smoke");
-    let status = Command::new(target(root).join("debug").join(program))
-        .args(&passed.arguments)
+    let is_smoke = args.arguments.iter().any(|it| it == "--smoke");
+    let status = Command::new(target_dir(root).join("debug").join(program))
+        .args(&args.arguments)
         .env("KLAMM_BIN", klamm)
         .envs((!is_smoke).then_some(("CHECK_TIME_LIMITS", "1")))
         .current_dir(root)
@@ -64,17 +69,16 @@ pub(crate) fn harm_with(root: &Path, klamm: &Path, program: &str, passed: &Passe
 }
 
 /// Where cargo builds.
-pub(crate) fn target(root: &Path) -> PathBuf {
+pub(crate) fn target_dir(root: &Path) -> PathBuf {
     // As cargo decides it.
-    let target =
-        std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| "target".into(), PathBuf::from);
-    root.join(target)
+    let dir = std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| "target".into(), PathBuf::from);
+    root.join(dir)
 }
 
 /// Where what is built or fetched is kept beyond a clone: `$KLAMM_CACHE`, or `~/.cache/klamm`.
-pub(crate) fn cache() -> Result<PathBuf> {
-    if let Some(cache) = std::env::var_os("KLAMM_CACHE") {
-        return Ok(cache.into());
+pub(crate) fn cache_dir() -> Result<PathBuf> {
+    if let Some(dir) = std::env::var_os("KLAMM_CACHE") {
+        return Ok(dir.into());
     }
     let home = std::env::var_os("HOME").context("neither KLAMM_CACHE nor HOME is set")?;
     Ok(Path::new(&home).join(".cache/klamm"))

@@ -12,14 +12,14 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 
 /// How long the system may take to listen, once it is built.
-const START_PATIENCE: Duration = Duration::from_secs(60);
+const START_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The section whose blocks are run on a laptop.
-const LAPTOP: &str = "## Try it";
+const LOCAL_SECTION: &str = "## Try it";
 /// The section whose blocks are run on Kubernetes.
-const KUBERNETES: &str = "## On Kubernetes";
+const KUBERNETES_SECTION: &str = "## On Kubernetes";
 /// The block that goes on running beside those that follow.
-const FORWARD: &str = "kubectl klamm forward";
+const FORWARD_COMMAND: &str = "kubectl klamm forward";
 /// Three services read every order.
 const GROUPS: [&str; 3] = ["inventory-service", "notification-service", "analytics-service"];
 
@@ -36,8 +36,8 @@ pub(crate) struct Args {
 
 /// Clones the commit that is checked out, and tries its README.
 pub(crate) fn run(root: &Path, args: &Args) -> Result<()> {
-    let folder = tempfile::tempdir()?;
-    let clone = folder.path().join("klamm");
+    let dir = tempfile::tempdir()?;
+    let clone = dir.path().join("klamm");
     let source = root.to_str().context("the path is text")?;
     let target = clone.to_str().context("the path is text")?;
     crate::suite::command(root, "git", &["clone", "--quiet", "--no-hardlinks", source, target])?;
@@ -49,88 +49,88 @@ pub(crate) fn run(root: &Path, args: &Args) -> Result<()> {
     // As the first command would, which is then held to a start within seconds.
     crate::suite::command(&clone, "cargo", &["build", "--release"])?;
     if args.kubernetes {
-        let plugin = crate::programs::target(&clone).join("release/klamm");
+        let plugin = crate::programs::target_dir(&clone).join("release/klamm");
         return on_kubernetes(&clone, &readme, crate::image::build_default(&clone)?, &plugin);
     }
-    let blocks = shell_blocks(&readme, LAPTOP);
+    let blocks = shell_blocks(&readme, LOCAL_SECTION);
     let (first, others) = blocks.split_first().context("README has no command to begin with")?;
     ensure!(
         std::net::TcpStream::connect("127.0.0.1:9092").is_err(),
         "something listens on port 9092 already: it would be taken for the README's broker"
     );
     println!("$ {first}");
-    let mut system = Running(shell(&clone, first).spawn().context("cannot run a shell")?);
-    wait_for_port(&mut system)?;
-    let mut seen = String::new();
+    let mut server = BackgroundProcess(shell(&clone, first).spawn().context("cannot run a shell")?);
+    wait_for_port(&mut server)?;
+    let mut output = String::new();
     for block in others {
         println!("$ {block}");
-        seen.push_str(&said(shell(&clone, block))?);
+        output.push_str(&run_block(shell(&clone, block))?);
     }
-    system.interrupt()?;
-    every_order_arrived(&seen)
+    server.interrupt()?;
+    check_all_orders_arrived(&output)
 }
 
 /// On the testbed, from where names of the cluster are known: what a laptop with kind has is a kubectl that reaches it,
 /// and the plugin.
 fn on_kubernetes(clone: &Path, readme: &str, image: PathBuf, plugin: &Path) -> Result<()> {
-    let blocks = shell_blocks(readme, KUBERNETES);
+    let blocks = shell_blocks(readme, KUBERNETES_SECTION);
     let testbed = clone.join("e2e/kube/testbed");
     let testbed = testbed.to_str().context("the path is text")?;
-    let ask = |arguments: &[&str]| crate::suite::command(clone, testbed, arguments);
+    let run_testbed = |arguments: &[&str]| crate::suite::command(clone, testbed, arguments);
     let image = std::path::absolute(image)?;
     // The testbed has no external network.
     crate::suite::command(&clone.join("examples/orders-go"), "go", &["mod", "download"])?;
     let plugins = clone.join("target/plugins");
     std::fs::create_dir_all(&plugins)?;
     std::os::unix::fs::symlink(plugin, plugins.join("kubectl-klamm"))?;
-    ask(&["build", "base"])?;
-    ask(&["up"])?;
-    let tried = || -> Result<String> {
-        let (mut seen, mut forward) = (String::new(), None);
+    run_testbed(&["build", "base"])?;
+    run_testbed(&["up"])?;
+    let run_blocks = || -> Result<String> {
+        let (mut output, mut forward) = (String::new(), None);
         for block in &blocks {
             println!("$ {block}");
-            let goes_on = block == FORWARD;
+            let is_background = block == FORWARD_COMMAND;
             // `exec`, so that the process we interrupt is the one that runs.
-            let exec = if goes_on { "exec " } else { "" };
+            let exec = if is_background { "exec " } else { "" };
             let script = format!("export PATH={}:$PATH\n{exec}{block}", plugins.display());
             let mut command = Command::new(testbed);
             command.args(["enter", "bash", "-ec", &script]).current_dir(clone).stdin(Stdio::null());
             command.env("DEMO_IMAGE", &image);
-            match goes_on {
-                true => forward = Some(Running::until_it_speaks(command)?),
-                false => seen.push_str(&said(command)?),
+            match is_background {
+                true => forward = Some(BackgroundProcess::spawn_until_output(command)?),
+                false => output.push_str(&run_block(command)?),
             }
         }
-        forward.as_mut().map_or(Ok(()), Running::interrupt)?;
-        Ok(seen)
+        forward.as_mut().map_or(Ok(()), BackgroundProcess::interrupt)?;
+        Ok(output)
     };
-    let seen = tried();
-    ask(&["down"])?;
-    every_order_arrived(&seen?)
+    let output = run_blocks();
+    run_testbed(&["down"])?;
+    check_all_orders_arrived(&output?)
 }
 
 /// What a block says, which is shown as well.
-fn said(mut block: Command) -> Result<String> {
-    let output = block.stdout(Stdio::piped()).output()?;
-    let text = String::from_utf8_lossy(&output.stdout);
+fn run_block(mut block: Command) -> Result<String> {
+    let result = block.stdout(Stdio::piped()).output()?;
+    let text = String::from_utf8_lossy(&result.stdout);
     print!("{text}");
-    ensure!(output.status.success(), "the block failed: {}", output.status);
+    ensure!(result.status.success(), "the block failed: {}", result.status);
     Ok(text.into_owned())
 }
 
 /// Each group was told to have seen all orders.
-fn every_order_arrived(seen: &str) -> Result<()> {
+fn check_all_orders_arrived(output: &str) -> Result<()> {
     for group in GROUPS {
-        let told =
-            seen.lines().filter(|line| line.contains(group) && line.contains("saw 1000 orders"));
-        let count = told.count();
+        let matches =
+            output.lines().filter(|line| line.contains(group) && line.contains("saw 1000 orders"));
+        let count = matches.count();
         ensure!(count == 1, "{group} saw all orders {count} times,  not once");
     }
     println!("README: every order arrived in three groups");
     Ok(())
 }
 
-fn shell(folder: &Path, script: &str) -> Command {
+fn shell(dir: &Path, script: &str) -> Command {
     let mut command = Command::new("sh");
     // `exec`, so that the process we interrupt is the one that runs.
     let script = if script.contains('\n') || script.starts_with('(') {
@@ -138,17 +138,17 @@ fn shell(folder: &Path, script: &str) -> Command {
     } else {
         format!("exec {script}")
     };
-    command.args(["-ec", &script]).current_dir(folder).stdin(Stdio::null());
+    command.args(["-ec", &script]).current_dir(dir).stdin(Stdio::null());
     command
 }
 
 /// The `sh` blocks of one section.
 fn shell_blocks(readme: &str, section: &str) -> Vec<String> {
     let mut blocks = Vec::new();
-    let (mut within, mut block) = (false, None::<String>);
+    let (mut in_section, mut block) = (false, None::<String>);
     for line in readme.lines() {
         if line.starts_with("## ") {
-            within = line == section;
+            in_section = line == section;
         }
         match &mut block {
             Some(text) if line == "```" => {
@@ -159,7 +159,7 @@ fn shell_blocks(readme: &str, section: &str) -> Vec<String> {
                 text.push_str(line);
                 text.push('\n');
             }
-            None if within && line == "```sh" => block = Some(String::new()),
+            None if in_section && line == "```sh" => block = Some(String::new()),
             None => {}
         }
     }
@@ -167,26 +167,26 @@ fn shell_blocks(readme: &str, section: &str) -> Vec<String> {
 }
 
 /// The system of the first block; ended with us.
-struct Running(Child);
+struct BackgroundProcess(Child);
 
-impl Running {
+impl BackgroundProcess {
     /// Starts it, and waits for its first line.
-    fn until_it_speaks(mut command: Command) -> Result<Self> {
-        let mut running = Self(command.stdout(Stdio::piped()).spawn()?);
+    fn spawn_until_output(mut command: Command) -> Result<Self> {
+        let mut process = Self(command.stdout(Stdio::piped()).spawn()?);
         let mut line = String::new();
-        let stdout = running.0.stdout.take().context("it is piped")?;
+        let stdout = process.0.stdout.take().context("it is piped")?;
         std::io::BufReader::new(stdout).read_line(&mut line)?;
         ensure!(!line.is_empty(), "it ended");
         print!("{line}");
-        Ok(running)
+        Ok(process)
     }
 
     /// As Ctrl-C would: a clean stop is part of what README promises.
     fn interrupt(&mut self) -> Result<()> {
         let id = self.0.id().to_string();
         crate::suite::command(Path::new("."), "kill", &["-INT", &id])?;
-        let begun = Instant::now();
-        while begun.elapsed() < Duration::from_secs(60) {
+        let start = Instant::now();
+        while start.elapsed() < Duration::from_secs(60) {
             if let Some(status) = self.0.try_wait()? {
                 ensure!(status.success(), "the system ended with {status} after an interrupt");
                 return Ok(());
@@ -197,7 +197,7 @@ impl Running {
     }
 }
 
-impl Drop for Running {
+impl Drop for BackgroundProcess {
     fn drop(&mut self) {
         // It has ended already, or something failed and it must not stay behind.
         let _ = self.0.kill();
@@ -205,13 +205,13 @@ impl Drop for Running {
     }
 }
 
-fn wait_for_port(system: &mut Running) -> Result<()> {
-    let begun = Instant::now();
+fn wait_for_port(server: &mut BackgroundProcess) -> Result<()> {
+    let start = Instant::now();
     while std::net::TcpStream::connect("127.0.0.1:9092").is_err() {
-        if let Some(status) = system.0.try_wait()? {
+        if let Some(status) = server.0.try_wait()? {
             bail!("the first command ended with {status}");
         }
-        ensure!(begun.elapsed() < START_PATIENCE, "nothing listens on port 9092");
+        ensure!(start.elapsed() < START_TIMEOUT, "nothing listens on port 9092");
         std::thread::sleep(Duration::from_millis(100));
     }
     Ok(())

@@ -10,15 +10,15 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 use e2e::cache;
 use e2e::cluster::{Cluster, Product};
-use e2e::history::{self, Historian, Said};
+use e2e::history::{self, HistoryClient, HistoryEvent};
 use e2e::kafka::Kafka;
-use e2e::process::{Process, until, until_each};
+use e2e::process::{Process, wait_until, wait_until_every};
 use serde_json::Value;
 
 use self::table::{Table, VALUE_BYTES};
-use crate::disks::{BROKERS, bytes_of, launch};
+use crate::disks::{BROKERS, disk_usage, launch};
 use crate::load::{self, Target};
-use crate::server::{cpu_of, cpu_seconds};
+use crate::usage::{cpu_seconds, total_cpu_seconds};
 
 const TOPIC: &str = "stock";
 const PARTITIONS: i32 = 6;
@@ -32,19 +32,19 @@ const SETTINGS: [(&str, &str); 5] = [
     ("delete.retention.ms", "1000"),
 ];
 /// What is in the bucket stays on no disk.
-const TIERED: [&str; 3] =
+const TIERED_SETTINGS: [&str; 3] =
     ["remote.storage.enable=true", "local.retention.ms=1", "klamm.remote.copy.max.lag.ms=2000"];
 /// How long records are sent before a broker is killed, and how long that is away.
-const HEAD_START: Duration = Duration::from_secs(1);
-const AWAY: Duration = Duration::from_secs(2);
+const KILL_DELAY: Duration = Duration::from_secs(1);
+const DOWNTIME: Duration = Duration::from_secs(2);
 /// How often disks and the bucket are looked at.
-const LOOK: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Who compacts looks every 15 s whether there is something to do, by default: then there was nothing twice.
-const CALM: Duration = Duration::from_secs(35);
+const SETTLE_TIME: Duration = Duration::from_secs(35);
 /// The state of a cluster is in its bucket after a minute.
-const NOTED: Duration = Duration::from_secs(70);
+const METADATA_BACKUP_WAIT: Duration = Duration::from_secs(70);
 /// How long anything may take.
-const LIMIT: Duration = Duration::from_secs(900);
+const TIMEOUT: Duration = Duration::from_secs(900);
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
@@ -64,7 +64,7 @@ pub(crate) struct Args {
 
 impl Args {
     /// So many keys are not deleted, the first ones.
-    fn kept(&self) -> u64 {
+    fn live_keys(&self) -> u64 {
         self.keys - self.keys / 10
     }
 }
@@ -73,119 +73,122 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     if cache::is_skipped("compaction", history::TOOLS)? {
         return Ok(());
     }
-    let folder = tempfile::Builder::new().prefix("klamm-compaction-").tempdir()?;
-    let folder = |name: &str| folder.path().join(name);
+    let dir = tempfile::Builder::new().prefix("klamm-compaction-").tempdir()?;
+    let dir = |name: &str| dir.path().join(name);
     // Leaders move when they are to.
     let mut settings = vec!["auto.leader.rebalance.enable=false".to_owned()];
     if !args.alone
         && let Some(kafka) = Kafka::find()?
     {
-        let mut stage = Stage::set(Product::Kafka(kafka), &folder("kafka"), settings.clone())?;
-        stage.live("kafka", args)?;
+        let mut ctx = TestContext::new(Product::Kafka(kafka), &dir("kafka"), settings.clone())?;
+        ctx.run_with_kills("kafka", args)?;
     }
     let klamm = || Product::Klamm(args.klamm.clone());
-    settings.push(format!("klamm.tier.bucket=file://{}", folder("bucket").display()));
+    settings.push(format!("klamm.tier.bucket=file://{}", dir("bucket").display()));
     settings.push("log.retention.check.interval.ms=1000".to_owned());
-    let mut stage = Stage::set(klamm(), &folder("klamm"), settings.clone())?;
-    stage.live("klamm", args)?;
-    stage.move_about(args.kept())?;
+    let mut ctx = TestContext::new(klamm(), &dir("klamm"), settings.clone())?;
+    ctx.run_with_kills("klamm", args)?;
+    ctx.run_tiered_failovers(args.live_keys())?;
 
-    stage.wait_for_bucket()?;
-    std::thread::sleep(NOTED);
-    let Stage { cluster, writer, table, .. } = stage;
+    ctx.wait_for_bucket()?;
+    std::thread::sleep(METADATA_BACKUP_WAIT);
+    let TestContext { cluster, writer, expected, .. } = ctx;
     drop((cluster, writer));
     settings.push("klamm.tier.restore=true".to_owned());
-    let cluster = launch(klamm(), &folder("klamm-again"), settings)?;
-    cluster.settle(TOPIC)?;
-    check(&cluster, &table, "all disks are new, the bucket is not")
+    let cluster = launch(klamm(), &dir("klamm-again"), settings)?;
+    cluster.wait_until_in_sync(TOPIC)?;
+    check(&cluster, &expected, "all disks are new, the bucket is not")
 }
 
 /// Brokers of one product, who writes, and what is to be left of it.
-struct Stage {
+struct TestContext {
     cluster: Cluster,
     /// Where the brokers' disks are.
-    folder: PathBuf,
-    writer: Process<Said>,
-    table: Table,
+    dir: PathBuf,
+    writer: Process<HistoryEvent>,
+    expected: Table,
     /// CPU seconds of brokers that were killed.
-    spent: f64,
+    killed_cpu_seconds: f64,
 }
 
-impl Stage {
-    fn set(product: Product, folder: &Path, settings: Vec<String>) -> Result<Self> {
-        let cluster = launch(product, folder, settings)?;
+impl TestContext {
+    fn new(product: Product, dir: &Path, settings: Vec<String>) -> Result<Self> {
+        let cluster = launch(product, dir, settings)?;
         cluster.create_topic_with(TOPIC, PARTITIONS, &SETTINGS)?;
-        cluster.settle(TOPIC)?;
-        let historian = Historian::new(cluster.bootstrap(), TOPIC, PARTITIONS)?;
-        let writer = historian.update(VALUE_BYTES)?;
-        let (folder, table) = (folder.to_owned(), Table::default());
-        Ok(Self { cluster, folder, writer, table, spent: 0.0 })
+        cluster.wait_until_in_sync(TOPIC)?;
+        let history_client = HistoryClient::new(cluster.bootstrap(), TOPIC, PARTITIONS)?;
+        let writer = history_client.start_updater(VALUE_BYTES)?;
+        let (dir, expected) = (dir.to_owned(), Table::default());
+        Ok(Self { cluster, dir, writer, expected, killed_cpu_seconds: 0.0 })
     }
 
     /// Updates all keys while each broker is killed once, and deletes a tenth of them. Once nothing more is compacted,
     /// tells how much is left, and what that took.
-    fn live(&mut self, name: &str, args: &Args) -> Result<()> {
+    fn run_with_kills(&mut self, name: &str, args: &Args) -> Result<()> {
         let before = self.cpu()?;
         let ids = self.cluster.ids();
-        let each = args.updates.div_ceil(ids.len() as u64);
+        let updates_per_broker = args.updates.div_ceil(ids.len() as u64);
         for id in ids {
-            self.writer.write(&self.table.update(each, args.keys))?;
-            std::thread::sleep(HEAD_START);
-            let is_amid = self.writer.look(<[_]>::is_empty);
-            ensure!(is_amid, "all is written before broker {id} is killed; hint: more --updates");
+            self.writer.write(&self.expected.update(updates_per_broker, args.keys))?;
+            std::thread::sleep(KILL_DELAY);
+            let is_writing = self.writer.with_events(<[_]>::is_empty);
+            ensure!(
+                is_writing,
+                "all is written before broker {id} is killed; hint: more --updates"
+            );
             self.kill(id)?;
             self.start(id)?;
-            self.finish()?;
-            self.cluster.settle(TOPIC)?;
+            self.wait_for_acks()?;
+            self.cluster.wait_until_in_sync(TOPIC)?;
         }
-        self.writer.write(&self.table.delete(args.kept()..args.keys))?;
-        self.finish()?;
-        let (left, cpu) = self.compacted()?;
+        self.writer.write(&self.expected.delete(args.live_keys()..args.keys))?;
+        self.wait_for_acks()?;
+        let (remaining_bytes, cpu) = self.wait_until_compacted()?;
         let gb = args.updates as f64 * (size_of::<u64>() + VALUE_BYTES) as f64 / 1e9;
         println!(
             "{name}: {:.1} MB on each disk of {gb:.2} GB that were sent, for {:.1} s of CPU per GB",
-            left as f64 / 1e6 / f64::from(BROKERS),
+            remaining_bytes as f64 / 1e6 / f64::from(BROKERS),
             (cpu - before) / gb,
         );
-        check(&self.cluster, &self.table, name)
+        check(&self.cluster, &self.expected, name)
     }
 
     /// Has old segments go to the bucket, other brokers lead, and one of them lose its disk, while `keys` are updated.
-    fn move_about(&mut self, keys: u64) -> Result<()> {
-        let settings = TIERED.iter().flat_map(|setting| ["--config", *setting]);
+    fn run_tiered_failovers(&mut self, keys: u64) -> Result<()> {
+        let settings = TIERED_SETTINGS.iter().flat_map(|setting| ["--config", *setting]);
         let alter: Vec<&str> = ["topic", "alter", TOPIC].into_iter().chain(settings).collect();
         self.cluster.klamm(&alter)?;
-        self.write_on(keys)?;
+        self.update_keys(keys)?;
         self.wait_for_bucket()?;
-        check(&self.cluster, &self.table, "all is in the bucket")?;
+        check(&self.cluster, &self.expected, "all is in the bucket")?;
         for id in self.cluster.ids() {
             self.kill(id)?;
-            self.write_on(keys)?;
+            self.update_keys(keys)?;
             self.start(id)?;
-            self.cluster.settle(TOPIC)?;
-            check(&self.cluster, &self.table, &format!("others lead than broker {id}"))?;
+            self.cluster.wait_until_in_sync(TOPIC)?;
+            check(&self.cluster, &self.expected, &format!("others lead than broker {id}"))?;
         }
         self.kill(BROKERS)?;
         self.cluster.replace_disk(BROKERS)?;
         self.start(BROKERS)?;
         self.cluster.elect_preferred(TOPIC)?;
-        check(&self.cluster, &self.table, "a broker leads that had an empty disk")
+        check(&self.cluster, &self.expected, "a broker leads that had an empty disk")
     }
 
     /// Updates each of the first keys about once, so that there is something to compact again.
-    fn write_on(&mut self, keys: u64) -> Result<()> {
-        self.writer.write(&self.table.update(keys, keys))?;
-        self.finish()
+    fn update_keys(&mut self, keys: u64) -> Result<()> {
+        self.writer.write(&self.expected.update(keys, keys))?;
+        self.wait_for_acks()
     }
 
     /// Waits until all that was to be written is acknowledged.
-    fn finish(&mut self) -> Result<()> {
-        let finished = until("all is acknowledged", LIMIT, || {
+    fn wait_for_acks(&mut self) -> Result<()> {
+        let finished = wait_until("all is acknowledged", TIMEOUT, || {
             ensure!(self.writer.is_running()?, "the writer has ended");
-            for heard in self.writer.take() {
-                match heard.event {
-                    Said::Updated { .. } => return Ok(Some(())),
-                    Said::Failed { partition, error, .. } => {
+            for entry in self.writer.take_events() {
+                match entry.event {
+                    HistoryEvent::Updated { .. } => return Ok(Some(())),
+                    HistoryEvent::Failed { partition, error, .. } => {
                         bail!("partition {partition}: {error}")
                     }
                     _ => {}
@@ -193,64 +196,67 @@ impl Stage {
             }
             Ok(None)
         });
-        finished.with_context(|| format!("{}{}", self.writer.notes(), self.cluster.notes()))
+        finished.with_context(|| {
+            format!("{}{}", self.writer.recent_output(), self.cluster.recent_output())
+        })
     }
 
     /// Kills a broker; all others run.
     fn kill(&mut self, id: i32) -> Result<()> {
-        let mut running = self.cluster.ids().into_iter().zip(self.cluster.processes());
+        let mut running = self.cluster.ids().into_iter().zip(self.cluster.pids());
         let (_, pid) = running.find(|(running, _)| *running == id).context("it runs")?;
         let (user, system) = cpu_seconds(pid)?;
-        self.spent += user + system;
+        self.killed_cpu_seconds += user + system;
         self.cluster.kill(id).map(drop)
     }
 
     /// Starts it again after a while.
     fn start(&mut self, id: i32) -> Result<()> {
-        std::thread::sleep(AWAY);
+        std::thread::sleep(DOWNTIME);
         self.cluster.start_broker(id)?;
         self.cluster.wait_until_ready(id)
     }
 
     /// CPU seconds of all brokers so far.
     fn cpu(&self) -> Result<f64> {
-        let (user, system) = cpu_of(&self.cluster.processes())?;
-        Ok(self.spent + user + system)
+        let (user, system) = total_cpu_seconds(&self.cluster.pids())?;
+        Ok(self.killed_cpu_seconds + user + system)
     }
 
     /// Waits until nothing more is compacted: bytes on all disks together, and the CPU seconds by then.
-    fn compacted(&self) -> Result<(u64, f64)> {
-        let (mut left, mut cpu, mut since) = (0, 0.0, Instant::now());
-        until_each(LOOK, "nothing more is compacted", LIMIT, || {
+    fn wait_until_compacted(&self) -> Result<(u64, f64)> {
+        let (mut remaining_bytes, mut cpu, mut since) = (0, 0.0, Instant::now());
+        wait_until_every(POLL_INTERVAL, "nothing more is compacted", TIMEOUT, || {
             // Files go while they are counted.
-            let Ok(bytes) = bytes_of(&self.folder, TOPIC) else { return Ok(None) };
-            if bytes != left {
-                (left, cpu, since) = (bytes, self.cpu()?, Instant::now());
+            let Ok(bytes) = disk_usage(&self.dir, TOPIC) else { return Ok(None) };
+            if bytes != remaining_bytes {
+                (remaining_bytes, cpu, since) = (bytes, self.cpu()?, Instant::now());
             }
-            Ok((since.elapsed() > CALM).then_some((left, cpu)))
+            Ok((since.elapsed() > SETTLE_TIME).then_some((remaining_bytes, cpu)))
         })
     }
 
     /// Waits until all records are in the bucket, and nowhere else.
     fn wait_for_bucket(&self) -> Result<()> {
-        until_each(LOOK, "the bucket alone has all records", LIMIT, || {
+        wait_until_every(POLL_INTERVAL, "the bucket alone has all records", TIMEOUT, || {
             let status = self.cluster.klamm(&["tier", "status", TOPIC, "--output", "json"])?;
             let status: Value = serde_json::from_str(&status)?;
-            let share = &status["topics"][TOPIC];
-            let is_all = share["partitions"] == PARTITIONS;
-            Ok((is_all && share["both"] == 0 && share["disks"] == 0).then_some(()))
+            let topic_status = &status["topics"][TOPIC];
+            let has_all_partitions = topic_status["partitions"] == PARTITIONS;
+            Ok((has_all_partitions && topic_status["both"] == 0 && topic_status["disks"] == 0)
+                .then_some(()))
         })
     }
 }
 
 /// Reads all that is left, from the beginning, and compares it with what there is to be.
-fn check(cluster: &Cluster, table: &Table, when: &str) -> Result<()> {
-    let (mut read, mut records) = (Table::default(), 0);
-    load::read_all(&Target::of(cluster, TOPIC, PARTITIONS)?, |_, record| {
+fn check(cluster: &Cluster, expected: &Table, phase: &str) -> Result<()> {
+    let (mut actual, mut records) = (Table::default(), 0);
+    load::read_all(&Target::for_cluster(cluster, TOPIC, PARTITIONS)?, |_, record| {
         records += 1;
-        read.read(record)
+        actual.apply(record)
     })?;
-    let keys = table.check(&read).with_context(|| when.to_owned())?;
-    println!("{when}: {keys} keys have their newest value, no others have one; {records} records");
+    let keys = expected.check(&actual).with_context(|| phase.to_owned())?;
+    println!("{phase}: {keys} keys have their newest value, no others have one; {records} records");
     Ok(())
 }

@@ -12,7 +12,7 @@ pub(super) const VALUE_BYTES: usize = 96;
 /// Keys, and the number of the newest update of each.
 #[derive(Default)]
 pub(super) struct Table {
-    newest: BTreeMap<u64, u64>,
+    latest: BTreeMap<u64, u64>,
     /// How many updates there were.
     updates: u64,
 }
@@ -21,7 +21,7 @@ impl Table {
     /// Updates the first `keys` keys so many times, and gives the line that has a writer do so (`Historian::update`).
     pub(super) fn update(&mut self, count: u64, keys: u64) -> String {
         for update in self.updates..self.updates + count {
-            self.newest.insert(spread(update, keys), update);
+            self.latest.insert(key_for_update(update, keys), update);
         }
         self.updates += count;
         format!("update {count} {keys}")
@@ -29,41 +29,41 @@ impl Table {
 
     /// The same for keys that are deleted.
     pub(super) fn delete(&mut self, keys: Range<u64>) -> String {
-        self.newest.retain(|key, _| !keys.contains(key));
+        self.latest.retain(|key, _| !keys.contains(key));
         format!("delete {} {}", keys.start, keys.end)
     }
 
     /// Takes a record that was read, behind those that were written before it.
-    pub(super) fn read(&mut self, record: &Record<'_>) -> Result<()> {
+    pub(super) fn apply(&mut self, record: &Record<'_>) -> Result<()> {
         let key = u64::from_be_bytes(record.key.context("a record without a key")?.try_into()?);
         let Some(value) = record.value else {
-            self.newest.remove(&key);
+            self.latest.remove(&key);
             return Ok(());
         };
         let update = value.first_chunk::<8>().context("a value without a number")?;
-        let is_whole = value.len() == VALUE_BYTES && value.chunks(8).all(|part| part == update);
-        ensure!(is_whole, "key {key}: its value has changed");
-        self.newest.insert(key, u64::from_be_bytes(*update));
+        let is_intact = value.len() == VALUE_BYTES && value.chunks(8).all(|part| part == update);
+        ensure!(is_intact, "key {key}: its value has changed");
+        self.latest.insert(key, u64::from_be_bytes(*update));
         Ok(())
     }
 
     /// Compares what was read with what there is to be; says how many keys that are.
-    pub(super) fn check(&self, read: &Self) -> Result<usize> {
-        for (key, update) in &read.newest {
-            match self.newest.get(key) {
+    pub(super) fn check(&self, actual: &Self) -> Result<usize> {
+        for (key, update) in &actual.latest {
+            match self.latest.get(key) {
                 None => bail!("key {key} was deleted, and is back with update {update}"),
-                Some(newest) => ensure!(newest == update, "key {key} has {update}, not {newest}"),
+                Some(latest) => ensure!(latest == update, "key {key} has {update}, not {latest}"),
             }
         }
-        if let Some(key) = self.newest.keys().find(|key| !read.newest.contains_key(*key)) {
+        if let Some(key) = self.latest.keys().find(|key| !actual.latest.contains_key(*key)) {
             bail!("key {key} is missing");
         }
-        Ok(self.newest.len())
+        Ok(self.latest.len())
     }
 }
 
 /// The key of an update, as `e2e/clients/history/update.go` has it.
-fn spread(update: u64, keys: u64) -> u64 {
+fn key_for_update(update: u64, keys: u64) -> u64 {
     ((update.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32) * keys) >> 32
 }
 
@@ -79,27 +79,27 @@ mod tests {
     }
 
     #[test]
-    fn all_keys_have_their_turn_and_deleted_ones_are_gone() {
+    fn all_keys_are_updated_and_deleted_keys_are_removed() {
         assert_eq!(table().check(&table()).expect("they are the same"), 90);
     }
 
     #[test]
-    fn what_is_back_old_or_missing_is_named() {
-        let wrong = |change: &dyn Fn(&mut Table)| {
-            let mut read = table();
-            change(&mut read);
-            table().check(&read).expect_err("it is wrong").to_string()
+    fn check_reports_resurrected_stale_and_missing_keys() {
+        let error_after = |change: &dyn Fn(&mut Table)| {
+            let mut actual = table();
+            change(&mut actual);
+            table().check(&actual).expect_err("it is wrong").to_string()
         };
-        let back = wrong(&|read| {
-            read.newest.insert(95, 7);
+        let resurrected = error_after(&|actual| {
+            actual.latest.insert(95, 7);
         });
-        assert_eq!(back, "key 95 was deleted, and is back with update 7");
-        let old = wrong(&|read| {
-            read.newest.insert(3, 0);
+        assert_eq!(resurrected, "key 95 was deleted, and is back with update 7");
+        let stale = error_after(&|actual| {
+            actual.latest.insert(3, 0);
         });
-        assert!(old.starts_with("key 3 has 0, not "), "{old}");
-        let missing = wrong(&|read| {
-            read.newest.remove(&3);
+        assert!(stale.starts_with("key 3 has 0, not "), "{stale}");
+        let missing = error_after(&|actual| {
+            actual.latest.remove(&3);
         });
         assert_eq!(missing, "key 3 is missing");
     }

@@ -8,9 +8,9 @@
 
 pub(crate) mod cgroup;
 mod cluster;
-pub(crate) mod peer;
+pub(crate) mod process;
+mod report;
 mod topics;
-mod verdict;
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -19,13 +19,13 @@ use anyhow::{Context, Result, ensure};
 use e2e::kafka::{KAFKA_VERSION, Kafka};
 use serde::Serialize;
 
-use self::cluster::Trio;
-use self::peer::Peer;
-use self::verdict::FOREIGN_MAX;
-pub(crate) use self::verdict::median;
-use crate::latency::{self, Measured};
-use crate::load::{self, FetchArgs, Fetched, ProduceArgs, Produced, Target};
-use crate::server::{Cost, resident_bytes};
+use self::cluster::BenchCluster;
+use self::process::BrokerProcess;
+use self::report::FOREIGN_CPU_MAX;
+pub(crate) use self::report::median;
+use crate::latency::{self, LatencyStats};
+use crate::load::{self, FetchArgs, FetchStats, ProduceArgs, ProduceStats, Target};
+use crate::usage::{Cost, resident_bytes};
 
 const GB: u64 = 1_000_000_000;
 const MIB: f64 = 1_048_576.0;
@@ -36,9 +36,9 @@ pub(crate) const RECORD_BYTES: usize = 1024;
 /// Consumers that read the bulk topic at the same time.
 const CONSUMERS: u64 = 3;
 /// How often a start is timed.
-const STARTS: usize = 5;
+const STARTUP_SAMPLES: usize = 5;
 /// How long a broker rests until its idle memory is taken.
-const REST: Duration = Duration::from_secs(10);
+const IDLE_TIME: Duration = Duration::from_secs(10);
 /// How long deleted files take to be gone, in both.
 const DELETE_DELAY: Duration = Duration::from_secs(2);
 
@@ -80,12 +80,12 @@ pub(crate) struct Args {
 #[derive(Clone, Copy)]
 struct Mode {
     name: &'static str,
-    klamm: &'static str,
+    klamm_setting: &'static str,
 
     /// Single records per second: what both can carry.
     rate: u64,
     /// A pair counts while others, the one that waits for its turn among them, took at most this part of the machine.
-    foreign_max: f64,
+    foreign_cpu_max: f64,
 }
 
 /// What can be compared. The last one is three brokers each: three replicas, of which two must be in sync.
@@ -96,25 +96,30 @@ const PARTS: [&str; 7] =
 const MODES: [Mode; 2] = [
     Mode {
         name: "replicated",
-        klamm: "klamm.durability=replicated",
+        klamm_setting: "klamm.durability=replicated",
 
         rate: 9_765,
-        foreign_max: FOREIGN_MAX,
+        foreign_cpu_max: FOREIGN_CPU_MAX,
     },
-    Mode { name: "fsync", klamm: "klamm.durability=fsync", rate: 9_765, foreign_max: FOREIGN_MAX },
+    Mode {
+        name: "fsync",
+        klamm_setting: "klamm.durability=fsync",
+        rate: 9_765,
+        foreign_cpu_max: FOREIGN_CPU_MAX,
+    },
 ];
 
 /// Three replicas at the defaults of both.
-const REPLICAS: Mode = Mode {
+const CLUSTER_MODE: Mode = Mode {
     name: "cluster",
-    klamm: "klamm.durability=replicated",
+    klamm_setting: "klamm.durability=replicated",
     // Three Kafka brokers on two cores fall behind at 10 MB/s.
     rate: 976,
-    foreign_max: 2.0 * FOREIGN_MAX,
+    foreign_cpu_max: 2.0 * FOREIGN_CPU_MAX,
 };
 
 /// Who is compared: brokers that run.
-trait Contestant {
+trait SystemUnderTest {
     /// In tables.
     fn name(&self) -> &'static str;
 
@@ -122,23 +127,23 @@ trait Contestant {
     fn target(&self, topic: &str, partitions: i32) -> Result<Target>;
 
     /// Before their turn; once this ends, they serve.
-    fn wake(&mut self) -> Result<()> {
+    fn resume(&mut self) -> Result<()> {
         Ok(())
     }
 
     /// After their turn.
-    fn rest(&mut self) -> Result<()> {
+    fn pause(&mut self) -> Result<()> {
         Ok(())
     }
 }
 
-impl Contestant for Peer {
+impl SystemUnderTest for BrokerProcess {
     fn name(&self) -> &'static str {
         self.name
     }
 
     fn target(&self, topic: &str, partitions: i32) -> Result<Target> {
-        Peer::target(self, topic, partitions)
+        BrokerProcess::target(self, topic, partitions)
     }
 }
 
@@ -147,12 +152,12 @@ impl Contestant for Peer {
 pub(crate) struct Round {
     mode: &'static str,
     peer: &'static str,
-    produce: Produced,
-    fetch: Fetched,
+    produce: ProduceStats,
+    fetch: FetchStats,
     /// Single records, a request each, read by nobody meanwhile.
-    small: Produced,
-    latency: Measured,
-    after_delete: Measured,
+    small: ProduceStats,
+    latency: LatencyStats,
+    after_delete: LatencyStats,
 }
 
 impl Round {
@@ -178,185 +183,189 @@ pub(crate) fn run(args: &Args) -> Result<()> {
         ensure!(PARTS.contains(&part.as_str()), "no part {part}; there are {}", PARTS.join(", "));
     }
     let jars = Kafka::find()?.context("the comparison needs java and mvn")?;
-    let scratch = tempfile::Builder::new().prefix("klamm-bench-").tempdir()?;
-    let folder = |name: &str| scratch.path().join(name);
+    let temp = tempfile::Builder::new().prefix("klamm-bench-").tempdir()?;
+    let dir = |name: &str| temp.path().join(name);
     println!(
         "klamm against Apache Kafka {KAFKA_VERSION}, {} MiB each, {} partitions, {} GB per round",
         args.memory >> 20,
         args.partitions,
         args.bytes as f64 / GB as f64
     );
-    let wanted = |part: &str| match args.only.is_empty() {
+    let is_selected = |part: &str| match args.only.is_empty() {
         true => !args.quick || ["replicated", "topics"].contains(&part),
-        false => args.only.iter().any(|one| one == part),
+        false => args.only.iter().any(|name| name == part),
     };
-    if wanted("start") {
-        starts(args, &jars, &folder("starts"))?;
+    if is_selected("start") {
+        compare_startup(args, &jars, &dir("starts"))?;
     }
-    let mut klamm = Peer::klamm(&args.klamm, &folder("klamm"), args.memory)?;
-    let mut kafka = Peer::kafka(&jars, &folder("kafka"), args.memory)?;
-    if wanted("replicated") || wanted("fsync") {
+    let mut klamm = BrokerProcess::klamm(&args.klamm, &dir("klamm"), args.memory)?;
+    let mut kafka = BrokerProcess::kafka(&jars, &dir("kafka"), args.memory)?;
+    if is_selected("replicated") || is_selected("fsync") {
         klamm.start_and_write("first", 1)?;
         kafka.start_and_write("first", 1)?;
-        std::thread::sleep(REST);
-        let idle = |peer: &Peer| anyhow::Ok(resident_bytes(peer.pid()?)? as f64 / MIB);
+        std::thread::sleep(IDLE_TIME);
+        let idle = |system: &BrokerProcess| anyhow::Ok(resident_bytes(system.pid()?)? as f64 / MIB);
         print_ratio("idle memory in MiB", idle(&klamm)?, idle(&kafka)?, 0.08);
-        for peer in [&mut klamm, &mut kafka] {
-            warm_up(args, peer).with_context(|| format!("{}'s warm-up", peer.name))?;
+        for system in [&mut klamm, &mut kafka] {
+            warm_up(args, system).with_context(|| format!("{}'s warm-up", system.name))?;
         }
-        for mode in MODES.iter().filter(|mode| wanted(mode.name)) {
-            let pairs = pairs(args, *mode, &mut klamm, &mut kafka)?;
-            println!("\n### {}\n\n{}", mode.name, verdict::table(&pairs)?);
+        for mode in MODES.iter().filter(|mode| is_selected(mode.name)) {
+            let pairs = run_pairs(args, *mode, &mut klamm, &mut kafka)?;
+            println!("\n### {}\n\n{}", mode.name, report::table(&pairs)?);
         }
         klamm.kill()?;
         kafka.kill()?;
-        if wanted("replicated") {
-            floor(args, &folder("floor"))?;
+        if is_selected("replicated") {
+            run_baseline(args, &dir("floor"))?;
         }
     }
-    if wanted("restart") {
-        let (ours, theirs) = (restart(args, &mut klamm)?, restart(args, &mut kafka)?);
-        print_ratio("seconds to restart after kill -9", ours, theirs, 0.05);
+    if is_selected("restart") {
+        let (klamm_result, kafka_result) =
+            (measure_restart(args, &mut klamm)?, measure_restart(args, &mut kafka)?);
+        print_ratio("seconds to restart after kill -9", klamm_result, kafka_result, 0.05);
     }
-    if wanted("topics") {
+    if is_selected("topics") {
         topics::run(&mut klamm)?;
     }
     drop((klamm, kafka));
-    if wanted("backlog") {
+    if is_selected("backlog") {
         crate::tiers::backlog(args.klamm.clone(), args.pairs)?;
     }
-    if wanted("cluster") { clusters(args) } else { Ok(()) }
+    if is_selected("cluster") { compare_clusters(args) } else { Ok(()) }
 }
 
-fn print_ratio(name: &str, ours: f64, theirs: f64, target: f64) {
-    let (ratio, target) = (ours / theirs, verdict::Target::AtMost(target));
+fn print_ratio(name: &str, klamm_result: f64, kafka_result: f64, target: f64) {
+    let (ratio, target) = (klamm_result / kafka_result, report::Target::AtMost(target));
     println!(
-        "{name}: klamm {ours:.2}, kafka {theirs:.2}, ratio {ratio:.3}; {}",
-        target.judge(ratio)
+        "{name}: klamm {klamm_result:.2}, kafka {kafka_result:.2}, ratio {ratio:.3}; {}",
+        target.evaluate(ratio)
     );
 }
 
 /// Three brokers each.
-fn clusters(args: &Args) -> Result<()> {
-    let mut klamm = Trio::klamm(&args.klamm, args.memory)?;
-    let mut kafka = Trio::kafka(args.memory)?;
-    for peer in [&mut klamm, &mut kafka] {
-        warm_up(args, peer).with_context(|| format!("{}'s warm-up", peer.name()))?;
+fn compare_clusters(args: &Args) -> Result<()> {
+    let mut klamm = BenchCluster::klamm(&args.klamm, args.memory)?;
+    let mut kafka = BenchCluster::kafka(args.memory)?;
+    for system in [&mut klamm, &mut kafka] {
+        warm_up(args, system).with_context(|| format!("{}'s warm-up", system.name()))?;
     }
-    let pairs = pairs(args, REPLICAS, &mut klamm, &mut kafka)?;
-    println!("\n### cluster\n\n{}", verdict::table(&pairs)?);
+    let pairs = run_pairs(args, CLUSTER_MODE, &mut klamm, &mut kafka)?;
+    println!("\n### cluster\n\n{}", report::table(&pairs)?);
     Ok(())
 }
 
 /// From nothing to the first acknowledged record, each on an empty folder.
-fn starts(args: &Args, jars: &Kafka, folder: &Path) -> Result<()> {
-    let (mut ours, mut theirs) = (Vec::new(), Vec::new());
-    for _ in 0..STARTS {
-        let mut klamm = Peer::klamm(&args.klamm, folder, args.memory)?;
-        ours.push(klamm.start_and_write("first", 1)?.as_secs_f64());
+fn compare_startup(args: &Args, jars: &Kafka, dir: &Path) -> Result<()> {
+    let (mut klamm_result, mut kafka_result) = (Vec::new(), Vec::new());
+    for _ in 0..STARTUP_SAMPLES {
+        let mut klamm = BrokerProcess::klamm(&args.klamm, dir, args.memory)?;
+        klamm_result.push(klamm.start_and_write("first", 1)?.as_secs_f64());
         klamm.erase()?;
-        let mut kafka = Peer::kafka(jars, folder, args.memory)?;
-        theirs.push(kafka.start_and_write("first", 1)?.as_secs_f64());
+        let mut kafka = BrokerProcess::kafka(jars, dir, args.memory)?;
+        kafka_result.push(kafka.start_and_write("first", 1)?.as_secs_f64());
         kafka.erase()?;
     }
-    let (ours, theirs) = (median(ours.into_iter()), median(theirs.into_iter()));
-    println!("start to first acknowledgement: klamm {ours:.3} s, kafka {theirs:.3} s");
+    let (klamm_result, kafka_result) =
+        (median(klamm_result.into_iter()), median(kafka_result.into_iter()));
+    println!(
+        "start to first acknowledgement: klamm {klamm_result:.3} s, kafka {kafka_result:.3} s"
+    );
     Ok(())
 }
 
-fn warm_up(args: &Args, peer: &mut impl Contestant) -> Result<()> {
-    println!("{} warms up with {} GB", peer.name(), WARM_UP_BYTES / GB);
-    peer.wake()?;
-    let target = peer.target("warm-up", args.partitions)?;
+fn warm_up(args: &Args, system: &mut impl SystemUnderTest) -> Result<()> {
+    println!("{} warms up with {} GB", system.name(), WARM_UP_BYTES / GB);
+    system.resume()?;
+    let target = system.target("warm-up", args.partitions)?;
     load::prepare_topic(&target, &settings(None))?;
-    let produced = load::produce(&bulk(&target, WARM_UP_BYTES))?;
-    load::fetch(&whole(&target, produced.records))?;
+    let produced = load::produce(&bulk_produce(&target, WARM_UP_BYTES))?;
+    load::fetch(&verified_fetch(&target, produced.records))?;
     load::delete_topic(&target)?;
     // Long polls and small requests run other code.
-    let target = peer.target("warm-up-latency", args.partitions)?;
+    let target = system.target("warm-up-latency", args.partitions)?;
     load::prepare_topic(&target, &settings(None))?;
     measure_latency(
         &target,
-        if target.replicas > 1 { REPLICAS } else { MODES[0] },
-        if peer.name() == "kafka" { WARM_UP_SECONDS } else { 1 },
+        if target.replicas > 1 { CLUSTER_MODE } else { MODES[0] },
+        if system.name() == "kafka" { WARM_UP_SECONDS } else { 1 },
     )?;
     load::delete_topic(&target)?;
     std::thread::sleep(DELETE_DELAY);
-    peer.rest()
+    system.pause()
 }
 
 /// Takes turns until enough pairs count.
-fn pairs<C: Contestant>(
+fn run_pairs<C: SystemUnderTest>(
     args: &Args,
     mode: Mode,
     klamm: &mut C,
     kafka: &mut C,
 ) -> Result<Vec<(Round, Round)>> {
-    let turn = |peer: &mut C, setting| {
-        println!("{}: the turn of {}", mode.name, peer.name());
-        round(args, mode, peer, setting).with_context(|| format!("{}'s turn", peer.name()))
+    let run_turn = |system: &mut C, setting| {
+        println!("{}: the turn of {}", mode.name, system.name());
+        run_round(args, mode, system, setting).with_context(|| format!("{}'s turn", system.name()))
     };
-    let mut counted = Vec::new();
+    let mut valid_pairs = Vec::new();
     let attempts = args.pairs * 2;
     for number in 0..attempts {
-        let (ours, theirs) = if number % 2 == 0 {
-            let ours = turn(klamm, mode.klamm.into())?;
-            (ours, turn(kafka, None)?)
+        let (klamm_result, kafka_result) = if number % 2 == 0 {
+            let klamm_result = run_turn(klamm, mode.klamm_setting.into())?;
+            (klamm_result, run_turn(kafka, None)?)
         } else {
-            let theirs = turn(kafka, None)?;
-            (turn(klamm, mode.klamm.into())?, theirs)
+            let kafka_result = run_turn(kafka, None)?;
+            (run_turn(klamm, mode.klamm_setting.into())?, kafka_result)
         };
-        let foreign = ours.foreign_share().max(theirs.foreign_share());
-        for round in [&ours, &theirs] {
-            keep(args, round)?;
+        let foreign = klamm_result.foreign_share().max(kafka_result.foreign_share());
+        for round in [&klamm_result, &kafka_result] {
+            save_round(args, round)?;
         }
-        if foreign > mode.foreign_max {
+        if foreign > mode.foreign_cpu_max {
             println!("pair {number} does not count: others used {:.1} %", foreign * 100.0);
             continue;
         }
-        counted.push((ours, theirs));
-        println!("{} pair {} of {}", mode.name, counted.len(), args.pairs);
-        if counted.len() == args.pairs {
-            return Ok(counted);
+        valid_pairs.push((klamm_result, kafka_result));
+        println!("{} pair {} of {}", mode.name, valid_pairs.len(), args.pairs);
+        if valid_pairs.len() == args.pairs {
+            return Ok(valid_pairs);
         }
     }
     anyhow::bail!(
         "{}: {} of {attempts} pairs count, {} are asked for: the machine is not quiet, no ratio",
         mode.name,
-        counted.len(),
+        valid_pairs.len(),
         args.pairs
     )
 }
 
 /// One turn: latency, single records, bulk produce and fetch, and latency again after the bulk topic is deleted.
-fn round(
+fn run_round(
     args: &Args,
     mode: Mode,
-    peer: &mut impl Contestant,
+    system: &mut impl SystemUnderTest,
     setting: Option<&str>,
 ) -> Result<Round> {
-    peer.wake()?;
+    system.resume()?;
     let topic = |name| {
-        let target = peer.target(name, args.partitions)?;
+        let target = system.target(name, args.partitions)?;
         load::prepare_topic(&target, &settings(setting)).map(|()| target)
     };
-    let [quiet, single, later, large] =
+    let [latency_topic, small_topic, after_delete_topic, bulk_topic] =
         [topic("latency")?, topic("small")?, topic("after-delete")?, topic("bulk")?];
-    let latency = measure_latency(&quiet, mode, args.seconds)?;
-    let small = load::produce(&unbatched(&single, mode, args.seconds))?;
-    load::fetch(&whole(&single, small.records))?;
-    let produce = load::produce(&pipelined(&large, args.bytes))?;
-    let fetch = fetch_together(&large, produce.records)?;
-    load::fetch(&whole(&large, produce.records))?;
-    load::delete_topic(&large)?;
-    let after_delete = measure_latency(&later, mode, args.seconds)?;
-    [quiet, single, later].iter().try_for_each(load::delete_topic)?;
+    let latency = measure_latency(&latency_topic, mode, args.seconds)?;
+    let small = load::produce(&unbatched(&small_topic, mode, args.seconds))?;
+    load::fetch(&verified_fetch(&small_topic, small.records))?;
+    let produce = load::produce(&pipelined(&bulk_topic, args.bytes))?;
+    let fetch = fetch_concurrently(&bulk_topic, produce.records)?;
+    load::fetch(&verified_fetch(&bulk_topic, produce.records))?;
+    load::delete_topic(&bulk_topic)?;
+    let after_delete = measure_latency(&after_delete_topic, mode, args.seconds)?;
+    [latency_topic, small_topic, after_delete_topic].iter().try_for_each(load::delete_topic)?;
     std::thread::sleep(DELETE_DELAY);
-    peer.rest()?;
-    Ok(Round { mode: mode.name, peer: peer.name(), produce, fetch, small, latency, after_delete })
+    system.pause()?;
+    Ok(Round { mode: mode.name, peer: system.name(), produce, fetch, small, latency, after_delete })
 }
 
-fn measure_latency(target: &Target, mode: Mode, seconds: u64) -> Result<Measured> {
+fn measure_latency(target: &Target, mode: Mode, seconds: u64) -> Result<LatencyStats> {
     latency::run(&latency::Args {
         target: target.clone(),
         rate: mode.rate,
@@ -372,7 +381,7 @@ fn unbatched(target: &Target, mode: Mode, seconds: u64) -> ProduceArgs {
     ProduceArgs {
         batch_records: 1,
         rate: Some(mode.rate),
-        ..bulk(target, mode.rate * RECORD_BYTES as u64 * seconds)
+        ..bulk_produce(target, mode.rate * RECORD_BYTES as u64 * seconds)
     }
 }
 
@@ -381,14 +390,14 @@ fn pipelined(target: &Target, bytes: u64) -> ProduceArgs {
     ProduceArgs {
         batch_records: 256,
         connections: target.partitions.unsigned_abs(),
-        ..bulk(target, bytes)
+        ..bulk_produce(target, bytes)
     }
 }
 
 /// The consumers check nothing, so that they are not the bottleneck.
-fn fetch_together(target: &Target, records: u64) -> Result<Fetched> {
-    let args = FetchArgs { verify: false, ..whole(target, records) };
-    let meter = crate::server::Meter::start(&target.pids)?;
+fn fetch_concurrently(target: &Target, records: u64) -> Result<FetchStats> {
+    let args = FetchArgs { verify: false, ..verified_fetch(target, records) };
+    let meter = crate::usage::Meter::start(&target.pids)?;
     let bytes = std::thread::scope(|scope| {
         let consumers: Vec<_> =
             (0..CONSUMERS).map(|_| scope.spawn(|| load::fetch(&args))).collect();
@@ -397,21 +406,21 @@ fn fetch_together(target: &Target, records: u64) -> Result<Fetched> {
             .map(|it| Ok(it.join().expect("a consumer does not panic")?.bytes))
             .sum::<Result<u64>>()
     })?;
-    Ok(Fetched { records: CONSUMERS * records, bytes, verified: false, cost: meter.stop()? })
+    Ok(FetchStats { records: CONSUMERS * records, bytes, verified: false, cost: meter.stop()? })
 }
 
-fn floor(args: &Args, folder: &Path) -> Result<()> {
+fn run_baseline(args: &Args, dir: &Path) -> Result<()> {
     let mut rounds = Vec::new();
     for _ in 0..args.pairs {
-        let mut floor = Peer::floor(folder, args.memory)?;
-        floor.start()?;
-        let target = floor.target("bench", args.partitions)?;
-        load::wait_until_open(&target)?;
+        let mut baseline = BrokerProcess::baseline(dir, args.memory)?;
+        baseline.start()?;
+        let target = baseline.target("bench", args.partitions)?;
+        load::wait_until_listening(&target)?;
         // As in a broker's turn, the pages of the previous round have been free for a while.
         std::thread::sleep(3 * DELETE_DELAY);
         let small = load::produce(&unbatched(&target, MODES[0], args.seconds))?;
-        let Produced { bytes, cost, .. } = load::produce(&pipelined(&target, args.bytes))?;
-        floor.erase()?;
+        let ProduceStats { bytes, cost, .. } = load::produce(&pipelined(&target, args.bytes))?;
+        baseline.erase()?;
         let (gb, per_record) =
             (bytes as f64 / GB as f64, small.cost.server_cpu() / small.records as f64);
         rounds.push([1e3 * gb / cost.seconds, cost.server_cpu() / gb, 1e6 * per_record]);
@@ -422,25 +431,28 @@ fn floor(args: &Args, folder: &Path) -> Result<()> {
 }
 
 /// Killed with much on disk: how long until every partition takes records again, and is all still there.
-fn restart(args: &Args, peer: &mut Peer) -> Result<f64> {
-    peer.start_and_write("first", 1)?;
-    let target = peer.target("large", args.partitions)?;
+fn measure_restart(args: &Args, system: &mut BrokerProcess) -> Result<f64> {
+    system.start_and_write("first", 1)?;
+    let target = system.target("large", args.partitions)?;
     load::prepare_topic(&target, &settings(None))?;
-    let produced = load::produce(&bulk(&target, args.restart_bytes))?;
-    peer.kill()?;
-    let took = peer.start_and_write("large", args.partitions)?.as_secs_f64();
+    let produced = load::produce(&bulk_produce(&target, args.restart_bytes))?;
+    system.kill()?;
+    let seconds = system.start_and_write("large", args.partitions)?.as_secs_f64();
     let added = u64::from(args.partitions.unsigned_abs());
-    load::fetch(&whole(&peer.target("large", args.partitions)?, produced.records + added))?;
-    peer.erase().map(|()| took)
+    load::fetch(&verified_fetch(
+        &system.target("large", args.partitions)?,
+        produced.records + added,
+    ))?;
+    system.erase().map(|()| seconds)
 }
 
-fn settings(one: Option<&str>) -> Vec<String> {
+fn settings(extra: Option<&str>) -> Vec<String> {
     // Deleted at once, so that both give their pages back before the next turn.
-    ["file.delete.delay.ms=1000"].into_iter().chain(one).map(str::to_owned).collect()
+    ["file.delete.delay.ms=1000"].into_iter().chain(extra).map(str::to_owned).collect()
 }
 
 /// Sends so many bytes of values.
-pub(crate) fn bulk(target: &Target, bytes: u64) -> ProduceArgs {
+pub(crate) fn bulk_produce(target: &Target, bytes: u64) -> ProduceArgs {
     let target = target.clone();
     ProduceArgs {
         target,
@@ -454,11 +466,11 @@ pub(crate) fn bulk(target: &Target, bytes: u64) -> ProduceArgs {
 }
 
 /// Reads all of a topic, and checks every byte.
-pub(crate) fn whole(target: &Target, records: u64) -> FetchArgs {
+pub(crate) fn verified_fetch(target: &Target, records: u64) -> FetchArgs {
     FetchArgs { target: target.clone(), records, verify: true, max_bytes: 16 << 20 }
 }
 
-fn keep(args: &Args, round: &Round) -> Result<()> {
+fn save_round(args: &Args, round: &Round) -> Result<()> {
     let Some(path) = &args.out else { return Ok(()) };
     let mut file = std::fs::OpenOptions::new().create(true).append(true).open(path)?;
     std::io::Write::write_all(&mut file, (serde_json::to_string(round)? + "\n").as_bytes())?;

@@ -6,12 +6,12 @@ use anyhow::{Result, ensure};
 use wire::CreateTopicsRequest;
 use wire::create_topics::request::CreatableTopic;
 
-use super::peer::Peer;
-use super::verdict::Target;
+use super::process::BrokerProcess;
+use super::report::Target;
 use crate::connection::Connection;
-use crate::server::Meter;
+use crate::usage::Meter;
 
-pub(super) fn run(klamm: &mut Peer) -> Result<()> {
+pub(super) fn run(klamm: &mut BrokerProcess) -> Result<()> {
     klamm.start_and_write("first", 1)?;
     let first = create(klamm, 0..1000, 1)?;
     create(klamm, 1000..3000, 1)?;
@@ -19,13 +19,16 @@ pub(super) fn run(klamm: &mut Peer) -> Result<()> {
     create(klamm, 4000..50_000, 1000)?;
     let last = create(klamm, 50_000..51_000, 1)? / first;
     println!("CPU to create a topic: {first:.2} ms in the first thousand");
-    println!("fourth thousand against first: {fourth:.2}; {}", Target::AtMost(1.2).judge(fourth));
-    println!("at 50,000 against first: {last:.2}; {}", Target::AtMost(2.0).judge(last));
+    println!(
+        "fourth thousand against first: {fourth:.2}; {}",
+        Target::AtMost(1.2).evaluate(fourth)
+    );
+    println!("at 50,000 against first: {last:.2}; {}", Target::AtMost(2.0).evaluate(last));
     klamm.erase()
 }
 
 /// Returns the broker's CPU seconds.
-fn create(klamm: &Peer, numbers: Range<usize>, per_request: usize) -> Result<f64> {
+fn create(klamm: &BrokerProcess, numbers: Range<usize>, per_request: usize) -> Result<f64> {
     let target = klamm.target("", 1)?;
     let mut connection = Connection::open(&target.broker)?;
     let meter = Meter::start(&target.pids)?;
@@ -41,7 +44,7 @@ fn create(klamm: &Peer, numbers: Range<usize>, per_request: usize) -> Result<f64
             timeout_ms: 30_000,
             ..Default::default()
         };
-        for topic in connection.ask(&request, 5)?.topics {
+        for topic in connection.call(&request, 5)?.topics {
             ensure!(topic.error_code == 0, "cannot create a topic: {:?}", topic.error_message);
         }
     }

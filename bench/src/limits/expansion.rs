@@ -26,7 +26,7 @@ const P99_MAX: Duration = Duration::from_millis(100);
 pub(super) fn run(args: &Args) -> Result<()> {
     let cluster = args.launch(3, &["klamm.shards=1"], Vec::new())?;
     cluster.create_topic(TOPIC, PARTITIONS)?;
-    cluster.settle(TOPIC)?;
+    cluster.wait_until_in_sync(TOPIC)?;
     let before = leader_epochs(&cluster)?;
     println!("| Codec | Large batches | Other writes | p99 | Maximum |");
     for (codec, mebibytes) in CASES {
@@ -48,7 +48,7 @@ pub(super) fn run(args: &Args) -> Result<()> {
         );
         ensure!(p99 < P99_MAX, "the p99 of other clients is above {P99_MAX:?}");
     }
-    ensure!(leader_epochs(&cluster)? == before, "a broker was fenced\n{}", cluster.notes());
+    ensure!(leader_epochs(&cluster)? == before, "a broker was fenced\n{}", cluster.recent_output());
     Ok(())
 }
 
@@ -78,9 +78,9 @@ async fn write(
         ProduceRequest { acks: -1, timeout_ms: 300_000, topic_data, ..Default::default() };
     let mut latencies = Vec::new();
     while Instant::now() < end {
-        let began = Instant::now();
-        let response = leader.ask(&request, Duration::from_secs(300)).await?;
-        latencies.push(began.elapsed());
+        let started_at = Instant::now();
+        let response = leader.send(&request, Duration::from_secs(300)).await?;
+        latencies.push(started_at.elapsed());
         let mut results = response.responses.iter().flat_map(|it| &it.partition_responses);
         if let Some(failed) = results.find(|it| it.error_code != 0) {
             anyhow::bail!(
@@ -97,6 +97,7 @@ async fn write(
 /// Fencing a broker raises the leader epoch of all its partitions.
 fn leader_epochs(cluster: &Cluster) -> Result<Vec<i32>> {
     let request = MetadataRequest { topics: None, ..Default::default() };
-    let response = e2e::ask::ask(cluster.address(1), &request, Duration::from_secs(10))?;
+    let response =
+        e2e::requests::send_request(cluster.address(1), &request, Duration::from_secs(10))?;
     Ok(response.topics.iter().flat_map(|it| &it.partitions).map(|it| it.leader_epoch).collect())
 }

@@ -8,7 +8,7 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 
 use anyhow::Result;
-use e2e::cluster::{Cluster, Product, Spec};
+use e2e::cluster::{Cluster, ClusterSpec, Product};
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
@@ -23,14 +23,21 @@ pub(crate) struct Args {
 }
 
 impl Args {
-    fn wants(&self, check: &str) -> bool {
+    fn is_selected(&self, check: &str) -> bool {
         self.checks.is_empty() || self.checks.iter().any(|it| it == check)
     }
 
     fn launch(&self, count: i32, settings: &[&str], prefix: Vec<OsString>) -> Result<Cluster> {
         let product = Product::Klamm(self.klamm.canonicalize()?);
         let settings = settings.iter().map(ToString::to_string).collect();
-        Cluster::launch(Spec { count, product, network: None, settings, prefix, machines: None })
+        Cluster::launch(ClusterSpec {
+            count,
+            product,
+            network: None,
+            settings,
+            prefix,
+            machines: None,
+        })
     }
 }
 
@@ -41,5 +48,5 @@ pub(crate) fn run(args: &Args) -> Result<()> {
         anyhow::bail!("there is no check named {name}");
     }
     state::run(args)?;
-    if args.wants("expansion") { expansion::run(args) } else { Ok(()) }
+    if args.is_selected("expansion") { expansion::run(args) } else { Ok(()) }
 }

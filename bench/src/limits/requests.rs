@@ -36,8 +36,8 @@ fn entries(index: usize) -> impl Iterator<Item = Str> {
     (index * ENTRIES..).take(ENTRIES).map(name)
 }
 
-async fn ask<R: Request>(admin: &Admin, request: R) -> Result<R::Response> {
-    Ok(admin.cluster().ask_any(&request).await?)
+async fn send<R: Request>(admin: &Admin, request: R) -> Result<R::Response> {
+    Ok(admin.cluster().send_to_any(&request).await?)
 }
 
 fn first_error(codes: impl IntoIterator<Item = i16>) -> i16 {
@@ -54,7 +54,7 @@ fn code_of<T>(result: Result<T, Error>) -> Result<i16> {
 /// Creates one unit of state, and returns the error code.
 pub(super) async fn create(admin: &Admin, kind: Kind, index: usize) -> Result<i16> {
     let (client, id) = (admin.cluster(), name(index));
-    let once = Admin::new(client::Cluster::new(
+    let no_retry_admin = Admin::new(client::Cluster::new(
         client.world().clone(),
         client::ClusterOptions { retry_for: Duration::ZERO, ..client.options().clone() },
     ));
@@ -62,7 +62,7 @@ pub(super) async fn create(admin: &Admin, kind: Kind, index: usize) -> Result<i1
         // This makes the broker create the coordinators' topics.
         for key_type in [0, 1] {
             let coordinator_keys = vec![id.clone()];
-            ask(
+            send(
                 admin,
                 wire::FindCoordinatorRequest { key_type, coordinator_keys, ..Default::default() },
             )
@@ -73,10 +73,10 @@ pub(super) async fn create(admin: &Admin, kind: Kind, index: usize) -> Result<i1
         Kind::Offsets => commit(admin, id).await,
         Kind::PendingOffsets => commit_in_transaction(admin, id).await,
         Kind::Resets => {
-            let to = (0..PARTITIONS).map(|it| (TopicPartition::new(TOPIC, it), 0)).collect();
+            let offsets = (0..PARTITIONS).map(|it| (TopicPartition::new(TOPIC, it), 0)).collect();
             let group = name(index / RESETS).to_string();
-            let reset = GroupReset { group, token: id.to_string(), fence: false, to };
-            code_of(once.reset_group_offsets(&reset).await)
+            let reset = GroupReset { group, token: id.to_string(), fence: false, offsets };
+            code_of(no_retry_admin.reset_group_offsets(&reset).await)
         }
         Kind::EmptyGroups => match heartbeat(admin, id.clone(), 0).await? {
             0 => heartbeat(admin, id, -1).await,
@@ -92,14 +92,18 @@ pub(super) async fn create(admin: &Admin, kind: Kind, index: usize) -> Result<i1
                 replicas: Some(1),
                 ..Default::default()
             };
-            code_of(once.create_topic(&topic, false).await)
+            code_of(no_retry_admin.create_topic(&topic, false).await)
         }
         Kind::GroupSettings => alter_group_settings(admin, index, Some("earliest")).await,
         Kind::Acls => {
             let principal = format!("User:{id}");
             // A literal topic, Read, Allow.
             let acl = |topic: Str| Acl::from_parts([2, 3, 3, 3], [&topic, &principal, "*"]);
-            code_of(once.create_acls(&entries(index).filter_map(acl).collect::<Vec<_>>()).await)
+            code_of(
+                no_retry_admin
+                    .create_acls(&entries(index).filter_map(acl).collect::<Vec<_>>())
+                    .await,
+            )
         }
         Kind::Users => alter_users(admin, index, true).await,
         Kind::Quotas => alter_quotas(admin, index, false).await,
@@ -132,7 +136,7 @@ pub(super) async fn delete(admin: &Admin, kind: Kind, index: usize) -> Result<()
         }
         Kind::Members => {
             let members = vec![MemberIdentity { member_id: "member".into(), ..Default::default() }];
-            ask(
+            send(
                 admin,
                 wire::LeaveGroupRequest { group_id: id.clone(), members, ..Default::default() },
             )
@@ -193,7 +197,7 @@ async fn commit(admin: &Admin, group_id: Str) -> Result<i16> {
         partitions: (0..PARTITIONS).map(partition).collect(),
         ..Default::default()
     };
-    let response = ask(
+    let response = send(
         admin,
         wire::OffsetCommitRequest { group_id, topics: vec![topic], ..Default::default() },
     )
@@ -207,7 +211,7 @@ async fn init_producer(admin: &Admin, id: Str) -> Result<wire::InitProducerIdRes
         transaction_timeout_ms: 900_000,
         ..Default::default()
     };
-    ask(admin, request).await
+    send(admin, request).await
 }
 
 /// Leaves a transaction open with offsets for one group.
@@ -231,7 +235,7 @@ async fn commit_in_transaction(admin: &Admin, id: Str) -> Result<i16> {
         }],
         ..Default::default()
     };
-    let response = admin.cluster().broker(1).await?.ask_at(&request, 5, TIMEOUT).await?;
+    let response = admin.cluster().broker(1).await?.send_with_version(&request, 5, TIMEOUT).await?;
     Ok(first_error(response.topics.iter().flat_map(|it| &it.partitions).map(|it| it.error_code)))
 }
 
@@ -245,7 +249,7 @@ async fn heartbeat(admin: &Admin, group_id: Str, member_epoch: i32) -> Result<i1
         topic_partitions: Some(Vec::new()),
         ..Default::default()
     };
-    Ok(ask(admin, request).await?.error_code)
+    Ok(send(admin, request).await?.error_code)
 }
 
 async fn share_heartbeat(admin: &Admin, group_id: Str, member_epoch: i32) -> Result<i16> {
@@ -256,7 +260,7 @@ async fn share_heartbeat(admin: &Admin, group_id: Str, member_epoch: i32) -> Res
         subscribed_topic_names: Some(vec![TOPIC.into()]),
         ..Default::default()
     };
-    Ok(ask(admin, request).await?.error_code)
+    Ok(send(admin, request).await?.error_code)
 }
 
 async fn alter_group_settings(admin: &Admin, index: usize, value: Option<&str>) -> Result<i16> {
@@ -275,7 +279,7 @@ async fn alter_group_settings(admin: &Admin, index: usize, value: Option<&str>) 
     };
     let resources = entries(index).map(resource).collect();
     let response =
-        ask(admin, wire::IncrementalAlterConfigsRequest { resources, ..Default::default() })
+        send(admin, wire::IncrementalAlterConfigsRequest { resources, ..Default::default() })
             .await?;
     Ok(first_error(response.responses.iter().map(|it| it.error_code)))
 }
@@ -301,7 +305,7 @@ async fn alter_users(admin: &Admin, index: usize, creates: bool) -> Result<i16> 
             });
         }
     }
-    Ok(first_error(ask(admin, request).await?.results.iter().map(|it| it.error_code)))
+    Ok(first_error(send(admin, request).await?.results.iter().map(|it| it.error_code)))
 }
 
 async fn alter_quotas(admin: &Admin, index: usize, remove: bool) -> Result<i16> {
@@ -321,6 +325,6 @@ async fn alter_quotas(admin: &Admin, index: usize, remove: bool) -> Result<i16> 
     };
     let entries = entries(index).map(entry).collect();
     let response =
-        ask(admin, wire::AlterClientQuotasRequest { entries, ..Default::default() }).await?;
+        send(admin, wire::AlterClientQuotasRequest { entries, ..Default::default() }).await?;
     Ok(first_error(response.entries.iter().map(|it| it.error_code)))
 }

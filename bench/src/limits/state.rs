@@ -8,12 +8,12 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 use client::Admin;
 use e2e::cluster::Cluster;
-use e2e::process::{memory, until};
+use e2e::process::{memory_bytes, wait_until};
 use wire::ErrorCode;
 
 use super::Args;
 use super::requests::{PARTITIONS, TOPIC, create, delete};
-use crate::compare::cgroup::MemoryGroup;
+use crate::compare::cgroup::MemoryCgroup;
 use crate::transactions::with_clients;
 
 const LIMIT_BYTES: u64 = 256 << 20;
@@ -25,7 +25,7 @@ const SETTINGS: [&str; 4] = [
     "klamm.schema.registry.listener=",
 ];
 /// The errors of a full budget.
-const REFUSALS: [ErrorCode; 2] = [ErrorCode::CoordinatorNotAvailable, ErrorCode::PolicyViolation];
+const REJECTIONS: [ErrorCode; 2] = [ErrorCode::CoordinatorNotAvailable, ErrorCode::PolicyViolation];
 
 /// State that clients can create.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -84,7 +84,7 @@ impl Kind {
 pub(super) fn run(args: &Args) -> Result<()> {
     let mut failed = Vec::new();
     println!("| State | Requests accepted | Anonymous memory, MiB | After a restart |");
-    for kind in KINDS.into_iter().filter(|it| args.wants(it.name())) {
+    for kind in KINDS.into_iter().filter(|it| args.is_selected(it.name())) {
         if let Err(error) = check(args, kind) {
             println!("| {} | failed: {error:#} |", kind.name());
             failed.push(kind.name());
@@ -95,13 +95,13 @@ pub(super) fn run(args: &Args) -> Result<()> {
 }
 
 fn check(args: &Args, kind: Kind) -> Result<()> {
-    let group = MemoryGroup::new(kind.name(), LIMIT_BYTES)?;
+    let group = MemoryCgroup::new(kind.name(), LIMIT_BYTES)?;
     let mut cluster = args.launch(1, &SETTINGS, group.prefix())?;
-    cluster.does(&format!("topic create {TOPIC} -p {PARTITIONS}"))?;
+    cluster.run_klamm(&format!("topic create {TOPIC} -p {PARTITIONS}"))?;
     await_acceptance(&cluster, kind, 0).context("before filling")?;
-    let count = fill(&cluster, kind).with_context(|| cluster.notes())?;
+    let count = fill(&cluster, kind).with_context(|| cluster.recent_output())?;
     let mebibytes =
-        |cluster: &Cluster| memory(cluster.processes()[0], "RssAnon").map(|it| it >> 20);
+        |cluster: &Cluster| memory_bytes(cluster.pids()[0], "RssAnon").map(|it| it >> 20);
     let full = mebibytes(&cluster)?;
 
     cluster.kill(1)?;
@@ -121,7 +121,7 @@ fn check(args: &Args, kind: Kind) -> Result<()> {
         }
         Ok(())
     })
-    .with_context(|| format!("deleting\n{}", cluster.notes()))?;
+    .with_context(|| format!("deleting\n{}", cluster.recent_output()))?;
     await_acceptance(&cluster, kind, count).context("after deleting")?;
     println!("| {} | {count} | {full} | {restarted} |", kind.name());
     Ok(())
@@ -129,7 +129,7 @@ fn check(args: &Args, kind: Kind) -> Result<()> {
 
 /// Coordinators refuse requests with the same error until their topic exists.
 fn await_acceptance(cluster: &Cluster, kind: Kind, index: usize) -> Result<()> {
-    until("the state is accepted", Duration::from_secs(60), || {
+    wait_until("the state is accepted", Duration::from_secs(60), || {
         let codes = with_clients(cluster, 1, |client, _| async move {
             create(&Admin::new(client), kind, index).await
         })?;
@@ -151,7 +151,7 @@ fn fill(cluster: &Cluster, kind: Kind) -> Result<usize> {
                 }
                 match code {
                     0 => {}
-                    _ if REFUSALS.iter().any(|it| it.number() == code) => return Ok(()),
+                    _ if REJECTIONS.iter().any(|it| it.number() == code) => return Ok(()),
                     _ => bail!("request {index} failed with error {code}"),
                 }
             }

@@ -14,7 +14,7 @@ use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 use crate::connection::Connection;
 use crate::load::{self, Target};
 use crate::payload::Template;
-use crate::server::Meter;
+use crate::usage::Meter;
 
 pub(super) const RECORD_BYTES: usize = 1024;
 const PARTITIONS: i32 = 4;
@@ -65,7 +65,7 @@ impl Endpoint {
     }
 
     pub(super) fn connect(&self) -> Result<Connection> {
-        Connection::over_tls(self.handshake(self.tls)?)
+        Connection::from_tls_stream(self.handshake(self.tls)?)
     }
 
     pub(super) fn create_topic(&self, topic: &str) -> Result<Target> {
@@ -150,7 +150,7 @@ pub(super) fn fetch(
     max_bytes: i32,
 ) -> Result<(i64, u64)> {
     let request = load::fetch_request(topic, &[(partition, offset)].into(), max_bytes);
-    let response = connection.ask(&request, load::FETCH_VERSION)?;
+    let response = connection.call(&request, load::FETCH_VERSION)?;
     if response.throttle_time_ms > 0 && response.responses.is_empty() {
         return Ok((-1, 0));
     }
@@ -161,5 +161,5 @@ pub(super) fn fetch(
         .next()
         .context("the response has no partition")?;
     ensure!(data.error_code == 0, "fetch: error {}", data.error_code);
-    load::skim(&data.records.unwrap_or_default().into_bytes())
+    load::count_records(&data.records.unwrap_or_default().into_bytes())
 }

@@ -9,14 +9,14 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use e2e::kafka::Kafka;
-use e2e::process::{Process, until};
+use e2e::process::{Process, wait_until};
 use e2e::security::{self, SecuredBroker};
 use e2e::server::free_port;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use self::load::{Endpoint, RECORD_BYTES};
-use crate::compare::peer::JAVA;
-use crate::server::resident_bytes;
+use crate::compare::process::JVM_OPTIONS;
+use crate::usage::resident_bytes;
 
 const TIMEOUT: Duration = Duration::from_secs(90);
 const DELETE_AT_ONCE: &str = "log.segment.delete.delay.ms=0";
@@ -49,20 +49,23 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum })?;
     let parts =
         [("tls", tls as fn(&Args) -> _), ("acls", acls), ("quotas", quotas), ("idle", idle)];
-    let mut is_met = true;
+    let mut meets_targets = true;
     for (name, part) in parts {
         if args.parts.is_empty() || args.parts.iter().any(|it| it == name) {
-            is_met &= part(args).context(name)?;
+            meets_targets &= part(args).context(name)?;
         }
     }
-    ensure!(is_met, "a target was missed");
+    ensure!(meets_targets, "a target was missed");
     Ok(())
 }
 
-fn verdict(what: &str, value: f64, limit: f64) -> bool {
-    let is_met = value <= limit;
-    println!("{what}: {value:.3} (at most {limit}: {})", if is_met { "met" } else { "MISSED" });
-    is_met
+fn report_target(description: &str, value: f64, limit: f64) -> bool {
+    let meets_targets = value <= limit;
+    println!(
+        "{description}: {value:.3} (at most {limit}: {})",
+        if meets_targets { "met" } else { "MISSED" }
+    );
+    meets_targets
 }
 
 impl Args {
@@ -80,7 +83,7 @@ impl Args {
     /// Runs rounds on two brokers in alternating order, and judges the first one's CPU time relative to the second's.
     fn compare(
         &self,
-        what: &str,
+        description: &str,
         pair: [&Endpoint; 2],
         limit: f64,
         round: impl Fn(&Endpoint, &str) -> Result<[f64; 2]>,
@@ -98,15 +101,16 @@ impl Args {
                 number += 1;
             }
         }
-        let mut is_met = true;
+        let mut meets_targets = true;
         for (index, api) in ["produce", "fetch"].into_iter().enumerate() {
             let [first, second] =
                 [0, 1].map(|side| rounds.iter().map(|it| it[side][index]).sum::<f64>());
-            is_met &= verdict(&format!("{api} CPU, {what}"), first / second, limit);
+            meets_targets &=
+                report_target(&format!("{api} CPU, {description}"), first / second, limit);
             let ratios: Vec<f64> = rounds.iter().map(|it| it[0][index] / it[1][index]).collect();
             println!("  {first:.2} s against {second:.2} s; by round: {ratios:.2?}");
         }
-        Ok(is_met)
+        Ok(meets_targets)
     }
 }
 
@@ -126,15 +130,15 @@ fn tls(args: &Args) -> Result<bool> {
         security::write_credentials(dir.path())?.join("\n")
     );
     let mut java = Command::new("java");
-    java.args(JAVA)
+    java.args(JVM_OPTIONS)
         .arg("-cp")
         .arg(jars.classpath())
         .arg("kafka.Kafka")
         .arg(jars.prepare(dir.path(), &settings)?.0);
     let process: Process = Process::start("kafka", &mut java, |_| None)?;
     let kafka = Endpoint::new(plaintext, secure, process.id(), dir.path())?;
-    until("Kafka accepts TLS", TIMEOUT, || Ok(kafka.connect().ok()))
-        .with_context(|| process.notes())?;
+    wait_until("Kafka accepts TLS", TIMEOUT, || Ok(kafka.connect().ok()))
+        .with_context(|| process.recent_output())?;
     let (_broker, klamm) = args.start(&NO_AUTHORIZER)?;
     args.compare("Klamm / Kafka with TLS", [&klamm, &kafka], 0.6, |broker, topic| {
         broker.round(topic, args.mib << 20, 64, 1 << 20)
@@ -143,7 +147,7 @@ fn tls(args: &Args) -> Result<bool> {
 
 /// Uses batches of 16 KiB, the Java producer's default, because authorization is a cost per request.
 fn acls(args: &Args) -> Result<bool> {
-    let ((broker, with), (_other, without)) =
+    let ((broker, with_acls), (_other, without_acls)) =
         (args.start(&[DELETE_AT_ONCE])?, args.start(&NO_AUTHORIZER)?);
     broker.administer(GRANT)?;
     // Names close to those in use, half of them prefixes, and some of them for the same principal.
@@ -157,9 +161,12 @@ fn acls(args: &Args) -> Result<bool> {
         ))?;
     }
     ensure!(broker.administer("acl list")?.lines().count() > 10_000, "ACLs are missing");
-    args.compare("10,000 ACLs / no authorizer", [&with, &without], 1.03, |broker, topic| {
-        broker.round(topic, args.mib << 18, 16, 64 << 10)
-    })
+    args.compare(
+        "10,000 ACLs / no authorizer",
+        [&with_acls, &without_acls],
+        1.03,
+        |broker, topic| broker.round(topic, args.mib << 18, 16, 64 << 10),
+    )
 }
 
 /// The clients ignore the throttle time in responses, so the broker has to enforce it.
@@ -174,7 +181,7 @@ fn quotas(args: &Args) -> Result<bool> {
     broker.administer(&format!(
         "quota set --user alice --producer-byte-rate {RATE} --consumer-byte-rate {RATE}"
     ))?;
-    let judge = |api: &str, request: &mut dyn FnMut() -> Result<u64>| {
+    let check_rate = |api: &str, request: &mut dyn FnMut() -> Result<u64>| {
         let mut rate = 0.0;
         for length in args.phases() {
             let (started, mut records) = (Instant::now(), 0);
@@ -183,21 +190,24 @@ fn quotas(args: &Args) -> Result<bool> {
             }
             rate = records as f64 * RECORD_BYTES as f64 / started.elapsed().as_secs_f64();
         }
-        let what = format!("{api} quota of {RATE} B/s gave {rate:.0} B/s of values; deviation");
-        anyhow::Ok(verdict(&what, (rate / f64::from(RATE) - 1.0).abs(), 0.1))
+        let description =
+            format!("{api} quota of {RATE} B/s gave {rate:.0} B/s of values; deviation");
+        anyhow::Ok(report_target(&description, (rate / f64::from(RATE) - 1.0).abs(), 0.1))
     };
     std::thread::scope(|scope| {
         let produced = scope.spawn(|| {
-            judge("produce", &mut || load::produce(&mut producer, TOPIC, 1, 64, 5).map(|()| 64 * 5))
+            check_rate("produce", &mut || {
+                load::produce(&mut producer, TOPIC, 1, 64, 5).map(|()| 64 * 5)
+            })
         });
         let fetched =
-            judge("fetch", &mut || Ok(load::fetch(&mut consumer, TOPIC, 0, 0, 1 << 20)?.1));
+            check_rate("fetch", &mut || Ok(load::fetch(&mut consumer, TOPIC, 0, 0, 1 << 20)?.1));
         Ok(produced.join().expect("the load does not panic")? & fetched?)
     })
 }
 
 fn idle(args: &Args) -> Result<bool> {
-    let mut is_met = true;
+    let mut meets_targets = true;
     for (state, has_handshake) in [("before", false), ("after", true)] {
         // The login deadline must not close connections before they are counted.
         let (broker, endpoint) = args.start(&["klamm.login.timeout.ms=600000"])?;
@@ -210,16 +220,16 @@ fn idle(args: &Args) -> Result<bool> {
             })
         };
         let sockets = (0..args.connections).map(connect).collect::<Result<Vec<_>>>()?;
-        until("the broker holds all connections", Duration::from_secs(10), || {
+        wait_until("the broker holds all connections", Duration::from_secs(10), || {
             Ok((broker.metric("klamm_connections")? >= f64::from(args.connections)).then_some(()))
         })?;
         let added =
             resident_bytes(broker.process.id())?.saturating_sub(before) as f64 / f64::from(1 << 20);
-        is_met &= verdict(
+        meets_targets &= report_target(
             &format!("MiB for {} connections idle {state} the TLS handshake", sockets.len()),
             added,
             100.0,
         );
     }
-    Ok(is_met)
+    Ok(meets_targets)
 }

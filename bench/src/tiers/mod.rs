@@ -17,17 +17,17 @@ use e2e::cache;
 use e2e::cluster::{Cluster, Product};
 use e2e::event::Event;
 use e2e::library::Library;
-use e2e::process::until_each;
+use e2e::process::wait_until_every;
 use e2e::s3::{OWNER, S3Server, TOOLS};
 
-use crate::compare::{RECORD_BYTES, bulk, median, whole};
-use crate::disks::{BROKERS, bytes_of, launch};
-use crate::load::{self, FetchArgs, Fetched, ProduceArgs, Target};
-use crate::server::{forget_peaks, peaks};
+use crate::compare::{RECORD_BYTES, bulk_produce, median, verified_fetch};
+use crate::disks::{BROKERS, disk_usage, launch};
+use crate::load::{self, FetchArgs, FetchStats, ProduceArgs, Target};
+use crate::usage::{peak_memory, reset_peak_memory};
 
 /// The topics, by where their old segments are.
-const DISK: &str = "disk";
-const BUCKET: &str = "bucket";
+const DISK_TOPIC: &str = "disk";
+const BUCKET_TOPIC: &str = "bucket";
 /// Bytes of values on disks at most: so many tell how fast disks are, and each is there three times.
 const DISK_BYTES_MAX: u64 = 2_000_000_000;
 /// Records per second that are sent: no more than the one disk takes of all brokers and the store, and leaders copy
@@ -36,9 +36,9 @@ const RATE: u64 = 50_000;
 /// What disks alone have when one of them is filled again: as much as is usual beside a bucket.
 const RECENT_BYTES: u64 = 200_000_000;
 /// How often that is done, each time.
-const REFILLS: usize = 3;
+const REBUILDS: usize = 3;
 const SEGMENT_BYTES: u64 = 64 << 20;
-const TIERED: [&str; 4] = [
+const TIERED_SETTINGS: [&str; 4] = [
     "remote.storage.enable=true",
     "local.retention.bytes=1",
     "klamm.remote.copy.max.lag.ms=2000",
@@ -47,13 +47,13 @@ const TIERED: [&str; 4] = [
 /// Who reads all of it beside our own reader; Python does by librdkafka.
 const CLIENTS: [Library; 3] = [Library::Java, Library::Python, Library::FranzGo];
 /// Disks on which nothing has changed for so long have let go of all that they will.
-const CALM: Duration = Duration::from_secs(10);
+const SETTLE_TIME: Duration = Duration::from_secs(10);
 /// How long segments may take until they are in the bucket alone, and a client until it has read them.
-const LIMIT: Duration = Duration::from_secs(1800);
+const TIMEOUT: Duration = Duration::from_secs(1800);
 /// Of the speed of disks, the bucket has this much at least.
-const SPEED_MIN: f64 = 0.5;
+const SPEED_RATIO_MIN: f64 = 0.5;
 /// With all that is in the bucket, a disk is filled in so many times the time without it, at most.
-const REFILL_MAX: f64 = 2.0;
+const REBUILD_RATIO_MAX: f64 = 2.0;
 /// Old segments take no more of a broker's memory, however many there are.
 const MEMORY_MAX: u64 = 128 << 20;
 const MIB: f64 = 1_048_576.0;
@@ -92,56 +92,62 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     if cache::is_skipped("old segments in a bucket", TOOLS)? {
         return Ok(());
     }
-    let folder = tempfile::Builder::new().prefix("klamm-tiers-").tempdir()?;
+    let dir = tempfile::Builder::new().prefix("klamm-tiers-").tempdir()?;
     let store = S3Server::start(&["tier"], false)?;
     let product = Product::Klamm(args.klamm.clone());
-    let mut cluster = launch(product, folder.path(), settings(&store)?)?;
+    let mut cluster = launch(product, dir.path(), settings(&store)?)?;
     if args.tail {
-        return tail::run(&cluster, folder.path(), args);
+        return tail::run(&cluster, dir.path(), args);
     }
-    let target = |cluster: &Cluster, topic| Target::of(cluster, topic, args.partitions);
-    let (disk, bucket) = (target(&cluster, DISK)?, target(&cluster, BUCKET)?);
-    create(&disk, &[])?;
-    let mut records_on_disks = fill(&cluster, DISK, args, RECENT_BYTES)?;
-    let without = refill(&mut cluster, DISK)?;
-    let more = args.bytes.min(DISK_BYTES_MAX).saturating_sub(RECENT_BYTES);
-    let brokers = cluster.processes();
-    forget_peaks(&brokers)?;
-    records_on_disks += fill(&cluster, DISK, args, more)?;
-    let disk = target(&cluster, DISK)?;
-    cold(&disk, records_on_disks)?;
-    let memory = peaks(&brokers)?;
+    let target = |cluster: &Cluster, topic| Target::for_cluster(cluster, topic, args.partitions);
+    let (disk, bucket) = (target(&cluster, DISK_TOPIC)?, target(&cluster, BUCKET_TOPIC)?);
+    create_topic(&disk, &[])?;
+    let mut records_on_disks = fill(&cluster, DISK_TOPIC, args, RECENT_BYTES)?;
+    let local_rebuild = measure_rebuild(&mut cluster, DISK_TOPIC)?;
+    let extra = args.bytes.min(DISK_BYTES_MAX).saturating_sub(RECENT_BYTES);
+    let brokers = cluster.pids();
+    reset_peak_memory(&brokers)?;
+    records_on_disks += fill(&cluster, DISK_TOPIC, args, extra)?;
+    let disk = target(&cluster, DISK_TOPIC)?;
+    cold_fetch(&disk, records_on_disks)?;
+    let memory = peak_memory(&brokers)?;
 
-    create(&bucket, &TIERED)?;
-    let records = fill(&cluster, BUCKET, args, args.bytes)?;
-    until_tiered(folder.path(), BUCKET, args)?;
-    let bucket = target(&cluster, BUCKET)?;
+    create_topic(&bucket, &TIERED_SETTINGS)?;
+    let records = fill(&cluster, BUCKET_TOPIC, args, args.bytes)?;
+    wait_until_tiered(dir.path(), BUCKET_TOPIC, args)?;
+    let bucket = target(&cluster, BUCKET_TOPIC)?;
     let topics = [(&disk, records_on_disks), (&bucket, records)];
     let mut slowest = compare("our own reader", args.pairs, topics, |target, records| {
-        Ok(cold(target, records)?.cost.seconds)
+        Ok(cold_fetch(target, records)?.cost.seconds)
     })?;
-    load::fetch(&whole(&bucket, records))?;
+    load::fetch(&verified_fetch(&bucket, records))?;
     println!("every byte of it is right");
     slowest = slowest.min(read_by_clients(&cluster, args.pairs, topics)?);
     // All of it is due at once.
-    alter(&cluster, DISK, &TIERED)?;
-    until_tiered(folder.path(), DISK, args)?;
-    let more = peaks(&brokers)?;
+    alter_topic(&cluster, DISK_TOPIC, &TIERED_SETTINGS)?;
+    wait_until_tiered(dir.path(), DISK_TOPIC, args)?;
+    let extra = peak_memory(&brokers)?;
 
     load::delete_topic(&disk)?;
-    alter(&cluster, BUCKET, &["klamm.remote.copy.max.lag.ms=3600000"])?;
-    fill(&cluster, BUCKET, args, RECENT_BYTES)?;
-    let with = refill(&mut cluster, BUCKET)?;
+    alter_topic(&cluster, BUCKET_TOPIC, &["klamm.remote.copy.max.lag.ms=3600000"])?;
+    fill(&cluster, BUCKET_TOPIC, args, RECENT_BYTES)?;
+    let tiered_rebuild = measure_rebuild(&mut cluster, BUCKET_TOPIC)?;
     let mb = |bytes: u64| bytes / 1_000_000;
     println!(
-        "with {} MB on disks, a broker with an empty one is in sync after {without:.1} s; \
-         with {} MB more in the bucket, after {with:.1} s (medians of {REFILLS})",
+        "with {} MB on disks, a broker with an empty one is in sync after {local_rebuild:.1} s; \
+         with {} MB more in the bucket, after {tiered_rebuild:.1} s (medians of {REBUILDS})",
         mb(RECENT_BYTES),
         mb(args.bytes)
     );
-    check_memory(&memory, &more)?;
-    ensure!(with <= REFILL_MAX * without, "what is in the bucket has to be no matter for that");
-    ensure!(slowest >= SPEED_MIN, "the bucket has to be {SPEED_MIN} times as fast as disks");
+    check_memory(&memory, &extra)?;
+    ensure!(
+        tiered_rebuild <= REBUILD_RATIO_MAX * local_rebuild,
+        "what is in the bucket has to be no matter for that"
+    );
+    ensure!(
+        slowest >= SPEED_RATIO_MIN,
+        "the bucket has to be {SPEED_RATIO_MIN} times as fast as disks"
+    );
     Ok(())
 }
 
@@ -149,7 +155,7 @@ fn settings(store: &S3Server) -> Result<Vec<String>> {
     Ok(vec![
         "klamm.tier.bucket=s3://tier".to_owned(),
         format!("klamm.tier.endpoint={}", store.endpoint()),
-        format!("klamm.tier.credentials.dir={}", store.keys("keys", OWNER)?.display()),
+        format!("klamm.tier.credentials.dir={}", store.write_credentials("keys", OWNER)?.display()),
         // Who reads a second time reads from the bucket again.
         "klamm.tier.cache.bytes=0".to_owned(),
         "log.retention.check.interval.ms=1000".to_owned(),
@@ -158,53 +164,56 @@ fn settings(store: &S3Server) -> Result<Vec<String>> {
     ])
 }
 
-fn create(target: &Target, settings: &[&str]) -> Result<()> {
+fn create_topic(target: &Target, settings: &[&str]) -> Result<()> {
     let settings =
         settings.iter().map(ToString::to_string).chain([format!("segment.bytes={SEGMENT_BYTES}")]);
     load::prepare_topic(target, &settings.collect::<Vec<_>>())
 }
 
-fn alter(cluster: &Cluster, topic: &str, settings: &[&str]) -> Result<()> {
+fn alter_topic(cluster: &Cluster, topic: &str, settings: &[&str]) -> Result<()> {
     let settings = settings.iter().flat_map(|setting| ["--config", *setting]);
-    let alter: Vec<&str> = ["topic", "alter", topic].into_iter().chain(settings).collect();
-    cluster.klamm(&alter).map(drop)
+    let alter_topic: Vec<&str> = ["topic", "alter", topic].into_iter().chain(settings).collect();
+    cluster.klamm(&alter_topic).map(drop)
 }
 
 /// Sends so many bytes of values to a topic; gives how many records these are.
 fn fill(cluster: &Cluster, topic: &str, args: &Args, bytes: u64) -> Result<u64> {
-    let target = Target::of(cluster, topic, args.partitions)?;
-    let produced = load::produce(&ProduceArgs { rate: Some(RATE), ..bulk(&target, bytes) });
-    Ok(produced.with_context(|| cluster.notes())?.records)
+    let target = Target::for_cluster(cluster, topic, args.partitions)?;
+    let produced = load::produce(&ProduceArgs { rate: Some(RATE), ..bulk_produce(&target, bytes) });
+    Ok(produced.with_context(|| cluster.recent_output())?.records)
 }
 
 /// Waits until disks have let go of a topic. Its newest byte stays there, with all of its segment.
-fn until_tiered(folder: &Path, topic: &str, args: &Args) -> Result<()> {
-    let newest = SEGMENT_BYTES * u64::try_from(args.partitions * BROKERS)?;
+fn wait_until_tiered(dir: &Path, topic: &str, args: &Args) -> Result<()> {
+    let active_bytes_max = SEGMENT_BYTES * u64::try_from(args.partitions * BROKERS)?;
     let mut before = u64::MAX;
-    let left = until_each(CALM, "the bucket alone has old segments", LIMIT, || {
-        // Files go while they are counted.
-        let Ok(left) = bytes_of(folder, topic) else { return Ok(None) };
-        Ok((std::mem::replace(&mut before, left) == left && left <= newest).then_some(left))
-    })?;
-    println!("{topic}: each disk keeps {} MB", left / 1_000_000 / u64::try_from(BROKERS)?);
+    let local_bytes =
+        wait_until_every(SETTLE_TIME, "the bucket alone has old segments", TIMEOUT, || {
+            // Files go while they are counted.
+            let Ok(local_bytes) = disk_usage(dir, topic) else { return Ok(None) };
+            Ok((std::mem::replace(&mut before, local_bytes) == local_bytes
+                && local_bytes <= active_bytes_max)
+                .then_some(local_bytes))
+        })?;
+    println!("{topic}: each disk keeps {} MB", local_bytes / 1_000_000 / u64::try_from(BROKERS)?);
     Ok(())
 }
 
-fn empty_page_cache() -> Result<()> {
+fn drop_page_cache() -> Result<()> {
     ensure!(Command::new("sync").status()?.success(), "sync has failed");
     fs::write("/proc/sys/vm/drop_caches", "3").context("only root can empty the page cache")
 }
 
 /// Reads all of a topic, none of which is in the page cache.
-fn cold(target: &Target, records: u64) -> Result<Fetched> {
-    empty_page_cache()?;
-    load::fetch(&FetchArgs { verify: false, ..whole(target, records) })
+fn cold_fetch(target: &Target, records: u64) -> Result<FetchStats> {
+    drop_page_cache()?;
+    load::fetch(&FetchArgs { verify: false, ..verified_fetch(target, records) })
 }
 
 /// Has both topics read in turns, which come with their records, and gives how fast the bucket is, with disks as 1.
 /// `read` says how many seconds it took.
 fn compare(
-    who: &str,
+    client: &str,
     pairs: usize,
     topics: [(&Target, u64); 2],
     mut read: impl FnMut(&Target, u64) -> Result<f64>,
@@ -217,11 +226,11 @@ fn compare(
             speeds[turn] = records as f64 * RECORD_BYTES as f64 / MIB / read(target, records)?;
         }
         let [disk, bucket] = speeds;
-        println!("{who}: disks {disk:.0} MiB/s, bucket {bucket:.0} MiB/s");
+        println!("{client}: disks {disk:.0} MiB/s, bucket {bucket:.0} MiB/s");
         ratios.push(bucket / disk);
     }
     let ratio = median(ratios.into_iter());
-    println!("{who}: the bucket is {ratio:.2} times as fast as disks (median of {pairs})");
+    println!("{client}: the bucket is {ratio:.2} times as fast as disks (median of {pairs})");
     Ok(ratio)
 }
 
@@ -237,19 +246,19 @@ fn read_by_clients(cluster: &Cluster, pairs: usize, topics: [(&Target, u64); 2])
         }
         let program = library.build()?;
         slowest = slowest.min(compare(name, pairs, topics, |target, _| {
-            empty_page_cache()?;
-            let begun = Instant::now();
+            drop_page_cache()?;
+            let start = Instant::now();
             let mut reader = program.digest(&cluster.bootstrap(), &target.topic)?;
-            let status = reader.wait(LIMIT)?;
-            ensure!(status.success(), "{name} has ended with {status}\n{}", reader.notes());
-            let seconds = begun.elapsed().as_secs_f64();
-            let found = reader.take().into_iter().filter_map(|heard| match heard.event {
+            let status = reader.wait(TIMEOUT)?;
+            ensure!(status.success(), "{name} has ended with {status}\n{}", reader.recent_output());
+            let seconds = start.elapsed().as_secs_f64();
+            let actual = reader.take_events().into_iter().filter_map(|entry| match entry.event {
                 Event::Digest { partition, records, crc } => Some((partition, (records, crc))),
                 _ => None,
             });
-            let (found, expected): (BTreeMap<_, _>, _) =
-                (found.collect(), &expected[&target.topic]);
-            ensure!(found == *expected, "{name} has read {found:?}, not {expected:?}");
+            let (actual, expected): (BTreeMap<_, _>, _) =
+                (actual.collect(), &expected[&target.topic]);
+            ensure!(actual == *expected, "{name} has read {actual:?}, not {expected:?}");
             Ok(seconds)
         })?);
     }
@@ -273,16 +282,16 @@ fn digests(target: &Target) -> Result<BTreeMap<i32, (u64, u64)>> {
 }
 
 /// Gives a broker an empty disk, several times, and tells how many seconds it takes until it is in sync for a topic.
-fn refill(cluster: &mut Cluster, topic: &str) -> Result<f64> {
+fn measure_rebuild(cluster: &mut Cluster, topic: &str) -> Result<f64> {
     let mut seconds = Vec::new();
-    for _ in 0..REFILLS {
+    for _ in 0..REBUILDS {
         cluster.kill(BROKERS)?;
         cluster.replace_disk(BROKERS)?;
-        let begun = Instant::now();
+        let start = Instant::now();
         cluster.start_broker(BROKERS)?;
         cluster.wait_until_ready(BROKERS)?;
-        cluster.settle(topic)?;
-        seconds.push(begun.elapsed().as_secs_f64());
+        cluster.wait_until_in_sync(topic)?;
+        seconds.push(start.elapsed().as_secs_f64());
     }
     // Whoever is measured next has all brokers lead.
     cluster.elect_preferred(topic)?;
@@ -293,14 +302,15 @@ fn refill(cluster: &mut Cluster, topic: &str) -> Result<f64> {
 ///
 /// # Errors
 /// When they have taken too much of one.
-fn check_memory(without: &[u64], with: &[u64]) -> Result<()> {
-    let mib = |all: &[u64]| all.iter().map(|bytes| bytes >> 20).collect::<Vec<_>>();
+fn check_memory(baseline: &[u64], peak: &[u64]) -> Result<()> {
+    let mib = |values: &[u64]| values.iter().map(|bytes| bytes >> 20).collect::<Vec<_>>();
     println!(
         "the most memory that brokers had: {:?} MiB without the bucket, {:?} MiB with it",
-        mib(without),
-        mib(with),
+        mib(baseline),
+        mib(peak),
     );
-    let is_fine = without.iter().zip(with).all(|(without, with)| *with <= without + MEMORY_MAX);
-    ensure!(is_fine, "old segments may take {} MiB of a broker", MEMORY_MAX >> 20);
+    let is_within_limit =
+        baseline.iter().zip(peak).all(|(baseline, peak)| *peak <= baseline + MEMORY_MAX);
+    ensure!(is_within_limit, "old segments may take {} MiB of a broker", MEMORY_MAX >> 20);
     Ok(())
 }

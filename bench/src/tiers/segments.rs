@@ -6,49 +6,54 @@ use std::time::Duration;
 
 use anyhow::Result;
 use e2e::cluster::Product;
-use e2e::cluster::segments::{EACH, commit_manifests};
+use e2e::cluster::segments::{SEGMENTS_PER_PARTITION, commit_manifests};
 
 use super::check_memory;
-use crate::disks::{disk, launch};
-use crate::server::{forget_peaks, peaks};
+use crate::disks::{data_dir, launch};
+use crate::usage::{peak_memory, reset_peak_memory};
 
 const TOPIC: &str = "archive";
 /// How long brokers are left alone before it is looked at them.
-const REST: Duration = Duration::from_secs(20);
+const SETTLE_TIME: Duration = Duration::from_secs(20);
 
 /// Measures it with so many segments, a thousand in each partition.
 pub(super) fn run(klamm: &Path, count: u32) -> Result<()> {
-    let folder = tempfile::Builder::new().prefix("klamm-segments-").tempdir()?;
-    let (folder, bucket) = (folder.path(), folder.path().join("bucket"));
+    let dir = tempfile::Builder::new().prefix("klamm-segments-").tempdir()?;
+    let (dir, bucket) = (dir.path(), dir.path().join("bucket"));
     let settings = vec![
         format!("klamm.tier.bucket=file://{}", bucket.display()),
         // Leaders look through their manifests as often.
         "log.retention.check.interval.ms=1000".to_owned(),
     ];
-    let cluster = launch(Product::Klamm(klamm.to_owned()), folder, settings)?;
-    let partitions = count.div_ceil(EACH);
+    let cluster = launch(Product::Klamm(klamm.to_owned()), dir, settings)?;
+    let partitions = count.div_ceil(SEGMENTS_PER_PARTITION);
     let settings = [("remote.storage.enable", "true"), ("retention.ms", "-1")];
     cluster.create_topic_with(TOPIC, i32::try_from(partitions)?, &settings)?;
-    cluster.settle(TOPIC)?;
-    cluster.write_to_each(TOPIC, EACH)?;
-    std::thread::sleep(REST);
+    cluster.wait_until_in_sync(TOPIC)?;
+    cluster.write_to_each(TOPIC, SEGMENTS_PER_PARTITION)?;
+    std::thread::sleep(SETTLE_TIME);
 
-    let brokers = cluster.processes();
-    forget_peaks(&brokers)?;
-    std::thread::sleep(REST);
-    let (memory, log) = (peaks(&brokers)?, quorum_bytes(folder)?);
+    let brokers = cluster.pids();
+    reset_peak_memory(&brokers)?;
+    std::thread::sleep(SETTLE_TIME);
+    let (memory, log_before) = (peak_memory(&brokers)?, quorum_bytes(dir)?);
     commit_manifests(&cluster, TOPIC, &bucket)?;
-    std::thread::sleep(REST);
-    let with = quorum_bytes(folder)?;
-    println!("{} segments of {partitions} partitions are in the bucket", partitions * EACH);
-    println!("the quorum's log and snapshot: {log} bytes without them, {with} bytes with them");
-    check_memory(&memory, &peaks(&brokers)?)
+    std::thread::sleep(SETTLE_TIME);
+    let log_after = quorum_bytes(dir)?;
+    println!(
+        "{} segments of {partitions} partitions are in the bucket",
+        partitions * SEGMENTS_PER_PARTITION
+    );
+    println!(
+        "the quorum's log and snapshot: {log_before} bytes without them, {log_after} bytes with them"
+    );
+    check_memory(&memory, &peak_memory(&brokers)?)
 }
 
 /// Bytes of the quorum's log, and of the snapshot that stands for its beginning, on a broker's disk.
-fn quorum_bytes(folder: &Path) -> Result<u64> {
+fn quorum_bytes(dir: &Path) -> Result<u64> {
     let mut bytes = 0;
-    for file in std::fs::read_dir(disk(folder, 1).join("__cluster_metadata"))? {
+    for file in std::fs::read_dir(data_dir(dir, 1).join("__cluster_metadata"))? {
         bytes += file?.metadata()?.len();
     }
     Ok(bytes)

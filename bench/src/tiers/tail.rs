@@ -8,57 +8,61 @@ use std::thread::ScopedJoinHandle;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use e2e::ask::ask;
 use e2e::cluster::{Cluster, Product};
+use e2e::requests::send_request;
 use wire::incremental_alter_configs::request::{AlterConfigsResource, AlterableConfig};
 use wire::{IncrementalAlterConfigsRequest, Str};
 
-use super::{Args, BUCKET, TIERED, create, empty_page_cache, fill, until_tiered};
-use crate::compare::{RECORD_BYTES, median, whole};
+use super::{
+    Args, BUCKET_TOPIC, TIERED_SETTINGS, create_topic, drop_page_cache, fill, wait_until_tiered,
+};
+use crate::compare::{RECORD_BYTES, median, verified_fetch};
 use crate::disks::launch;
 use crate::latency;
 use crate::load::{self, FetchArgs, Target};
 
 /// For what is written and read at once.
-const TAIL: &str = "tail";
+const TAIL_TOPIC: &str = "tail";
 /// How the bucket is read in turns, and the bytes per second that each broker may take of it then.
-const READS: [(&str, Option<i64>); 3] = [
+const READ_MODES: [(&str, Option<i64>); 3] = [
     ("not", None),
     ("at 30 MB/s by each broker", Some(30_000_000)),
     ("at default settings", Some(i64::MAX)),
 ];
 /// The kind of resource whose settings are brokers'.
-const BROKER: i8 = 4;
+const BROKER_RESOURCE: i8 = 4;
 
 /// Measures it with a cluster that has a bucket, and its disks in `folder`.
-pub(super) fn run(cluster: &Cluster, folder: &Path, args: &Args) -> Result<()> {
-    let bucket = Target::of(cluster, BUCKET, args.partitions)?;
-    create(&bucket, &TIERED)?;
-    let records = fill(cluster, BUCKET, args, args.bytes)?;
-    until_tiered(folder, BUCKET, args)?;
-    let catch_up = FetchArgs { verify: false, ..whole(&bucket, records) };
-    let neighbour =
-        launch(Product::Klamm(args.klamm.clone()), &folder.join("neighbour"), Vec::new())?;
+pub(super) fn run(cluster: &Cluster, dir: &Path, args: &Args) -> Result<()> {
+    let bucket = Target::for_cluster(cluster, BUCKET_TOPIC, args.partitions)?;
+    create_topic(&bucket, &TIERED_SETTINGS)?;
+    let records = fill(cluster, BUCKET_TOPIC, args, args.bytes)?;
+    wait_until_tiered(dir, BUCKET_TOPIC, args)?;
+    let catch_up = FetchArgs { verify: false, ..verified_fetch(&bucket, records) };
+    let control = launch(Product::Klamm(args.klamm.clone()), &dir.join("neighbour"), Vec::new())?;
     let tails = [
-        Target::of(cluster, TAIL, args.partitions)?,
-        Target::of(&neighbour, TAIL, args.partitions)?,
+        Target::for_cluster(cluster, TAIL_TOPIC, args.partitions)?,
+        Target::for_cluster(&control, TAIL_TOPIC, args.partitions)?,
     ];
-    let mut all = READS.map(|_| Vec::new());
+    let mut samples = READ_MODES.map(|_| Vec::new());
     for _ in 0..args.pairs {
-        for ((how, rate), all) in READS.iter().zip(&mut all) {
-            rate.map(|rate| limit(&bucket, rate)).transpose()?;
-            let [own, other] = p99_ms(&tails, rate.map(|_| &catch_up))?;
-            println!("the bucket is read {how}: p99 {own:.1} ms, the neighbour's {other:.1} ms");
-            all.push([own, other]);
+        for ((mode, rate), samples) in READ_MODES.iter().zip(&mut samples) {
+            rate.map(|rate| set_remote_fetch_rate(&bucket, rate)).transpose()?;
+            let [tiered_p99, control_p99] = p99_ms(&tails, rate.map(|_| &catch_up))?;
+            println!(
+                "the bucket is read {mode}: p99 {tiered_p99:.1} ms, the neighbour's {control_p99:.1} ms"
+            );
+            samples.push([tiered_p99, control_p99]);
         }
     }
-    let quiet = median(all[0].iter().map(|it| it[0]));
-    for ((how, _), all) in READS.iter().zip(all) {
-        let [own, other] = [0, 1].map(|whose| median(all.iter().map(|it| it[whose])));
+    let idle_p99 = median(samples[0].iter().map(|it| it[0]));
+    for ((mode, _), samples) in READ_MODES.iter().zip(samples) {
+        let [tiered_p99, control_p99] =
+            [0, 1].map(|index| median(samples.iter().map(|it| it[index])));
         println!(
-            "medians of {}, read {how}: p99 {own:.1} ms ({:.1} times quiet), the neighbour's {other:.1} ms",
+            "medians of {}, read {mode}: p99 {tiered_p99:.1} ms ({:.1} times quiet), the neighbour's {control_p99:.1} ms",
             args.pairs,
-            own / quiet
+            tiered_p99 / idle_p99
         );
     }
     Ok(())
@@ -66,10 +70,10 @@ pub(super) fn run(cluster: &Cluster, folder: &Path, args: &Args) -> Result<()> {
 
 /// Sends records to both topics at once while something is read again and again, or nothing.
 fn p99_ms(tails: &[Target; 2], catch_up: Option<&FetchArgs>) -> Result<[f64; 2]> {
-    tails.iter().try_for_each(|tail| create(tail, &[]))?;
+    tails.iter().try_for_each(|tail| create_topic(tail, &[]))?;
     // Programs, too, have to come back from disk then: that is over when the warm-up is.
-    empty_page_cache()?;
-    let follow = |target| {
+    drop_page_cache()?;
+    let measure = |target| {
         let (rate, record_bytes) = (200, RECORD_BYTES);
         latency::run(&latency::Args {
             target,
@@ -80,33 +84,34 @@ fn p99_ms(tails: &[Target; 2], catch_up: Option<&FetchArgs>) -> Result<[f64; 2]>
             batch_records: 1,
         })
     };
-    let [own, other] = std::thread::scope(|scope| {
-        let following = tails.clone().map(|tail| scope.spawn(move || follow(tail)));
+    let [tiered_p99, control_p99] = std::thread::scope(|scope| {
+        let threads = tails.clone().map(|tail| scope.spawn(move || measure(tail)));
         while let Some(catch_up) = catch_up
-            && !following.iter().all(ScopedJoinHandle::is_finished)
+            && !threads.iter().all(ScopedJoinHandle::is_finished)
         {
             load::fetch(catch_up)?;
         }
-        anyhow::Ok(following.map(|it| it.join().expect("it does not panic")))
+        anyhow::Ok(threads.map(|it| it.join().expect("it does not panic")))
     })?;
     tails.iter().try_for_each(load::delete_topic)?;
-    Ok([own?.p99_ms, other?.p99_ms])
+    Ok([tiered_p99?.p99_ms, control_p99?.p99_ms])
 }
 
 /// Has each broker read no more of the bucket than so many bytes in a second.
-fn limit(target: &Target, rate: i64) -> Result<()> {
+fn set_remote_fetch_rate(target: &Target, rate: i64) -> Result<()> {
     let setting = AlterableConfig {
         name: Str::from("remote.log.manager.fetch.max.bytes.per.second"),
         value: Some(Str::from(&*rate.to_string())),
         ..Default::default()
     };
-    let of_all = AlterConfigsResource {
-        resource_type: BROKER,
+    let cluster_default = AlterConfigsResource {
+        resource_type: BROKER_RESOURCE,
         configs: vec![setting],
         ..Default::default()
     };
-    let request = IncrementalAlterConfigsRequest { resources: vec![of_all], ..Default::default() };
-    let answer = ask(target.broker.parse()?, &request, Duration::from_secs(30))?;
-    ensure!(answer.responses.iter().all(|it| it.error_code == 0), "{answer:?}");
+    let request =
+        IncrementalAlterConfigsRequest { resources: vec![cluster_default], ..Default::default() };
+    let response = send_request(target.broker.parse()?, &request, Duration::from_secs(30))?;
+    ensure!(response.responses.iter().all(|it| it.error_code == 0), "{response:?}");
     Ok(())
 }

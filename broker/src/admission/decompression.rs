@@ -13,7 +13,7 @@ use tokio::sync::Semaphore;
 use world::tasks::{Pool, blocking};
 
 use crate::node::Node;
-use crate::registry::Verdict;
+use crate::registry::ValidationOutcome;
 
 /// After this much work, in decompressed bytes, a connection lets the shard's other tasks run.
 const TURN_WORK: usize = 4 << 20;
@@ -62,9 +62,9 @@ impl Decompressor {
         origin: Origin,
         config: &LogConfig,
         budget: &TurnBudget,
-    ) -> Option<Verdict> {
+    ) -> Option<ValidationOutcome> {
         if !admit::needs_codec(batch, config) {
-            return Some(Verdict::Append(origin));
+            return Some(ValidationOutcome::Append(origin));
         }
         let result =
             admit::validate(batch, origin, config, self.node.now().wall_ms, INLINE_WORK_MAX);
@@ -78,7 +78,7 @@ impl Decompressor {
         batch: BytesMut,
         origin: Origin,
         config: &Arc<LogConfig>,
-    ) -> (BytesMut, Verdict) {
+    ) -> (BytesMut, ValidationOutcome) {
         let attempt = async |mut batch: BytesMut, work_max| {
             let (config, now_ms) = (Arc::clone(config), self.node.now().wall_ms);
             let work = move || {
@@ -97,9 +97,9 @@ impl Decompressor {
     }
 }
 
-fn verdict(result: Result<Option<usize>, admit::AdmitError>) -> Option<Verdict> {
+fn verdict(result: Result<Option<usize>, admit::AdmitError>) -> Option<ValidationOutcome> {
     match result {
-        Ok(work) => work.map(|_| Verdict::Append(Origin::ValidatedClient)),
-        Err(error) => Some(Verdict::Reject(error)),
+        Ok(work) => work.map(|_| ValidationOutcome::Append(Origin::ValidatedClient)),
+        Err(error) => Some(ValidationOutcome::Reject(error)),
     }
 }

@@ -19,7 +19,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use wire::ErrorCode;
-use world::tasks::{Turns, spawn_local};
+use world::tasks::{PeriodicYield, spawn_local};
 
 use self::budget::{Budget, Reservation, Stage};
 use self::validation::{Progress, Validator};
@@ -27,7 +27,7 @@ use self::write::{Source, Write};
 use crate::coordinator::GroupCoordinator;
 use crate::ids::PartitionId;
 use crate::memory::request_budget;
-use crate::partition::Refused;
+use crate::partition::AppendRejection;
 use crate::registry::Registry;
 use crate::replica_manager::ReplicaManager;
 use crate::router::Router;
@@ -94,9 +94,11 @@ impl Admission {
         let stage = self.stage(id, &write);
         let Some(reservation) = self.budget.reserve(stage, write.bytes(), is_first) else {
             let error = match stage {
-                Stage::Transaction => Refused::Unverified(ErrorCode::ConcurrentTransactions),
+                Stage::Transaction => {
+                    AppendRejection::Unverified(ErrorCode::ConcurrentTransactions)
+                }
                 Stage::Schemas | Stage::Records => {
-                    Refused::Unvalidated("too many batches are waiting".to_owned())
+                    AppendRejection::Unvalidated("too many batches are waiting".to_owned())
                 }
             };
             return self.finish(id, write, Err(error));
@@ -108,7 +110,7 @@ impl Admission {
     }
 
     /// Runs the stages without waiting. Returns `None` if one of them has to wait.
-    fn check_now(&self, id: PartitionId, write: &mut Write) -> Option<Result<(), Refused>> {
+    fn check_now(&self, id: PartitionId, write: &mut Write) -> Option<Result<(), AppendRejection>> {
         if let Write::Batch(batch) = write {
             match self.validator.check_now(id, &mut batch.produced.batch, &batch.connection) {
                 Ok(progress) => batch.progress = progress,
@@ -121,7 +123,7 @@ impl Admission {
         (!self.needs_verification(id, write)).then_some(Ok(()))
     }
 
-    async fn check(&self, id: PartitionId, write: &mut Write) -> Result<(), Refused> {
+    async fn check(&self, id: PartitionId, write: &mut Write) -> Result<(), AppendRejection> {
         if let Write::Batch(batch) = write {
             let checked = self.validator.check(
                 id,
@@ -161,7 +163,7 @@ impl Admission {
 
     /// Checks and executes the writes of one queue, until it is empty.
     async fn drain(self: Rc<Self>, key: QueueKey) {
-        let mut turns = Turns::after_each(WRITES_PER_TURN);
+        let mut turns = PeriodicYield::every(WRITES_PER_TURN);
         let next = || self.queues.borrow_mut().get_mut(&key)?.pop_front();
         while let Some((mut write, _reservation)) = next() {
             let result = self.check(key.0, &mut write).await;

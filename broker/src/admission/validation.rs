@@ -17,8 +17,8 @@ use super::decompression::{Decompressor, TurnBudget};
 use crate::ids::PartitionId;
 use crate::log_config::log_config;
 use crate::node::Node;
-use crate::partition::Refused;
-use crate::registry::{Policy, Registry, Verdict};
+use crate::partition::AppendRejection;
+use crate::registry::{Policy, Registry, ValidationOutcome};
 
 /// Limits the validation work of one connection, on all shards together.
 #[derive(Default)]
@@ -75,7 +75,7 @@ impl Validator {
         id: PartitionId,
         batch: &mut BytesMut,
         connection: &ConnectionWork,
-    ) -> Result<Progress, Refused> {
+    ) -> Result<Progress, AppendRejection> {
         let rules = self.rules(id);
         if rules.schemas.is_none() && !needs_codec(batch, &rules.log) {
             Ok(Progress::Valid(Origin::Client))
@@ -93,7 +93,7 @@ impl Validator {
         batch: &mut BytesMut,
         connection: &ConnectionWork,
         mut progress: Progress,
-    ) -> Result<Origin, Refused> {
+    ) -> Result<Origin, AppendRejection> {
         let rules = self.rules(id);
         loop {
             progress = match progress {
@@ -133,7 +133,7 @@ impl Validator {
         rules: &Rules,
         batch: &mut BytesMut,
         budget: &TurnBudget,
-    ) -> Result<Progress, Refused> {
+    ) -> Result<Progress, AppendRejection> {
         let mut origin = Origin::Client;
         if let Some((registry, policy)) = &rules.schemas {
             let (verdict, work) = registry.validate_now(policy, batch);
@@ -156,9 +156,9 @@ impl Validator {
             // The log rejects the batch of a topic that was just deleted.
             let name = state.image.topic_by_id(id.topic).map(|it| &it.name);
             let overrides = name.map(|it| state.image.config(&Resource::Topic(Arc::clone(it))));
-            let config = state.settings.topic_as_known(&overrides.unwrap_or_default());
+            let config = state.settings.topic_lenient(&overrides.unwrap_or_default());
             let schemas = self.registry.as_ref().and_then(|registry| {
-                Some((Arc::clone(registry), Arc::new(Policy::of(&state, name?)?)))
+                Some((Arc::clone(registry), Arc::new(Policy::for_topic(&state, name?)?)))
             });
             Rc::new(Rules {
                 log: Arc::new(log_config(&config, &state.settings.broker, id)),
@@ -169,10 +169,10 @@ impl Validator {
     }
 }
 
-fn accepted(verdict: Verdict) -> Result<Origin, Refused> {
+fn accepted(verdict: ValidationOutcome) -> Result<Origin, AppendRejection> {
     match verdict {
-        Verdict::Append(origin) => Ok(origin),
-        Verdict::Reject(error) => Err(AppendError::Refused(error).into()),
-        Verdict::Retry(reason) => Err(Refused::Unvalidated(reason)),
+        ValidationOutcome::Append(origin) => Ok(origin),
+        ValidationOutcome::Reject(error) => Err(AppendError::Rejected(error).into()),
+        ValidationOutcome::Retry(reason) => Err(AppendRejection::Unvalidated(reason)),
     }
 }

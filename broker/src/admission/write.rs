@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::BytesMut;
 use engine::group::{CommitReply, CommitRequest};
 use engine::log::admit::Origin;
-use engine::log::producers::Verdict;
+use engine::log::producers::SequenceCheck;
 use futures_util::future::BoxFuture;
 use storage::AppendError;
 use tokio::sync::oneshot;
@@ -15,10 +15,10 @@ use wire::record::{Batch, Header};
 
 use super::validation::Progress;
 use super::{Admission, ConnectionWork};
-use crate::coordinator::{Unavailable, partition_of};
+use crate::coordinator::{Unavailable, group_partition};
 use crate::errors::KafkaCode;
 use crate::ids::PartitionId;
-use crate::partition::{Acks, AppendOutcome, Refused};
+use crate::partition::{Acks, AppendOutcome, AppendRejection};
 use crate::transactions::Writer;
 
 /// A batch from a producer.
@@ -125,7 +125,7 @@ impl Admission {
         writer: Writer,
         request: CommitRequest,
     ) -> Result<CommitReply, ErrorCode> {
-        let id = partition_of(&self.replicas.node.state(), &request.group);
+        let id = group_partition(&self.replicas.node.state(), &request.group);
         let (reply, receiver) = oneshot::channel();
         self.submit(
             id.ok_or(ErrorCode::NotCoordinator)?,
@@ -136,7 +136,12 @@ impl Admission {
     }
 
     /// Executes or rejects a write, without yielding.
-    pub(super) fn finish(&self, id: PartitionId, write: Write, result: Result<(), Refused>) {
+    pub(super) fn finish(
+        &self,
+        id: PartitionId,
+        write: Write,
+        result: Result<(), AppendRejection>,
+    ) {
         match (write, result) {
             (Write::Batch(write), Ok(())) => self.append(id, write),
             (Write::Batch(write), Err(error)) => self.reject(id, write, error),
@@ -168,12 +173,15 @@ impl Admission {
     }
 
     /// Rejects a batch for any stage. A retriable rejection is recorded, so that later batches cannot overtake the retry.
-    fn reject(&self, id: PartitionId, write: BatchWrite, mut error: Refused) {
+    fn reject(&self, id: PartitionId, write: BatchWrite, mut error: AppendRejection) {
         let BatchWrite { produced, reply, .. } = write;
-        if !matches!(error, Refused::Unverified(_) | Refused::Append(AppendError::Sequence(_))) {
+        if !matches!(
+            error,
+            AppendRejection::Unverified(_) | AppendRejection::Append(AppendError::Sequence(_))
+        ) {
             error = self
                 .replicas
-                .takes_batches(id, Origin::Client, produced.acks)
+                .check_writable(id, Origin::Client, produced.acks)
                 .err()
                 .unwrap_or(error);
             // The retry of a stored batch must succeed even if the schemas have changed since. It is not stored again.
@@ -187,7 +195,7 @@ impl Admission {
                 );
             }
         }
-        let is_invalid = matches!(error, Refused::Append(AppendError::Refused(_)));
+        let is_invalid = matches!(error, AppendRejection::Append(AppendError::Rejected(_)));
         if !is_invalid
             && error.code().is_retriable()
             && let Some(first) = produced.first_expected()
@@ -202,11 +210,11 @@ impl Admission {
             return false;
         };
         let verdict = partition.borrow().producers().check(batch.header());
-        matches!(verdict, Ok(Verdict::Duplicate(_))) && batch.verify().is_ok()
+        matches!(verdict, Ok(SequenceCheck::Duplicate(_))) && batch.verify().is_ok()
     }
 }
 
-fn commit_error(error: &Refused) -> ErrorCode {
+fn commit_error(error: &AppendRejection) -> ErrorCode {
     match error.code() {
         // Clients retry this without looking for another group coordinator.
         ErrorCode::NotEnoughReplicas => ErrorCode::CoordinatorLoadInProgress,

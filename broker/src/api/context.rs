@@ -13,7 +13,7 @@ use engine::{BrokerId, Now};
 use tokio::sync::mpsc;
 use wire::{ApiKey, Str, TraceContext, Uuid};
 
-use super::data::produce::Awaited;
+use super::data::produce::EarlyRejections;
 use super::settings::LogLevels;
 use super::share::SessionOwner;
 use super::telemetry::Telemetry;
@@ -22,21 +22,21 @@ use crate::controller::ActiveController;
 use crate::controller_client::ProducerIdManager;
 use crate::coordinator::GroupCoordinator;
 use crate::log_manager::LogManager;
-use crate::memory::Allowance;
+use crate::memory::MemoryBudget;
 use crate::metadata::State;
-use crate::metrics::Client;
+use crate::metrics::ClientGuard;
 use crate::node::Node;
 use crate::replica_manager::ReplicaManager;
 use crate::security::{Identity, Privilege, Session, Throttle};
 use crate::shard::Shard;
-use crate::tier::Tiers;
+use crate::tier::TieredStorage;
 use crate::trace::Span;
 
 /// Broker-wide state of the request handlers.
 pub(crate) struct Apis {
     pub(crate) controller: Arc<ActiveController>,
     /// The budget for records in responses to consumers.
-    pub(crate) fetch_memory: Allowance,
+    pub(crate) fetch_memory: MemoryBudget,
     pub(super) producer_ids: ProducerIdManager,
     share_sessions: Mutex<ShareSessions>,
     /// Receives spans, if tracing is enabled.
@@ -47,7 +47,7 @@ pub(crate) struct Apis {
 }
 
 impl Apis {
-    pub(crate) fn new(controller: Arc<ActiveController>, fetch_memory: Allowance) -> Self {
+    pub(crate) fn new(controller: Arc<ActiveController>, fetch_memory: MemoryBudget) -> Self {
         Self {
             controller,
             fetch_memory,
@@ -78,15 +78,15 @@ pub(crate) struct ConnectionContext {
     /// Whether another broker forwarded the request in an Envelope.
     pub(super) is_forwarded: bool,
     /// The broker whose heartbeats come by this connection.
-    pub(crate) heartbeats_of: Cell<Option<BrokerId>>,
+    pub(crate) heartbeat_broker: Cell<Option<BrokerId>>,
     /// What the client runs, once it has said so.
-    pub(crate) client: OnceCell<Client>,
+    pub(crate) client: OnceCell<ClientGuard>,
     /// The name and version of that software, unless they are very long. Metrics may count it under another name.
     pub(super) software: OnceCell<(Box<str>, Box<str>)>,
     /// Who it is, once it has asked at an old version.
-    pub(crate) old_client: OnceCell<Client>,
+    pub(crate) old_client: OnceCell<ClientGuard>,
     /// Producers that will begin once their topic is known here.
-    pub(crate) awaited: RefCell<Awaited>,
+    pub(crate) early_rejections: RefCell<EarlyRejections>,
     pub(crate) validation_work: Arc<ConnectionWork>,
     /// Set by the first ShareFetch.
     pub(super) share_sessions: OnceCell<SessionOwner>,
@@ -110,11 +110,11 @@ impl ConnectionContext {
             session,
             throttle: Throttle::default(),
             is_forwarded: false,
-            heartbeats_of: Cell::new(None),
+            heartbeat_broker: Cell::new(None),
             client: OnceCell::new(),
             software: OnceCell::new(),
             old_client: OnceCell::new(),
-            awaited: RefCell::default(),
+            early_rejections: RefCell::default(),
             validation_work: Arc::default(),
             share_sessions: OnceCell::new(),
             sends_files: Cell::new(false),
@@ -171,7 +171,7 @@ pub(crate) struct RequestContext {
     /// Who the client says it is.
     pub(crate) client_id: Option<Str>,
     /// Monotonic time at which it was there as a whole.
-    pub(crate) began: Duration,
+    pub(crate) received_at: Duration,
     /// Its ids, which go with what other brokers are asked on its behalf.
     pub(crate) trace: TraceContext,
     /// The span on whose behalf it was asked itself.
@@ -199,7 +199,7 @@ impl RequestContext {
         &self.replicas().logs
     }
 
-    pub(crate) fn tiers(&self) -> &Arc<Tiers> {
+    pub(crate) fn tiers(&self) -> &Arc<TieredStorage> {
         &self.shard().remote_log.tiers
     }
 
@@ -220,25 +220,29 @@ impl RequestContext {
     /// none of this name: what others are for is none of the client's business.
     pub(crate) fn address_of(&self, broker: &Broker) -> Option<(Str, i32)> {
         let name = &self.context.listener;
-        let listener = broker.listeners.iter().find(|one| *one.name == **name);
-        if listener.is_none() && self.state().settings.broker.is_controllers(name) {
+        let listener = broker.listeners.iter().find(|it| *it.name == **name);
+        if listener.is_none() && self.state().settings.broker.is_controller_listener(name) {
             // No broker has one of the controllers' own.
             return first_address(broker);
         }
-        listener.map(told)
+        listener.map(host_and_port)
     }
 }
 
 /// Where other brokers reach a broker.
 pub(crate) fn first_address(broker: &Broker) -> Option<(Str, i32)> {
-    broker.listeners.first().map(told)
+    broker.listeners.first().map(host_and_port)
 }
 
-fn told(listener: &Listener) -> (Str, i32) {
+fn host_and_port(listener: &Listener) -> (Str, i32) {
     (Str::from(listener.host.as_str()), i32::from(listener.port))
 }
 
 /// Finds a topic by whichever of name and id the request's version has.
-pub(crate) fn topic_by<'s>(state: &'s State, name: &str, id: Uuid) -> Option<&'s Arc<Topic>> {
+pub(crate) fn topic_by_name_or_id<'s>(
+    state: &'s State,
+    name: &str,
+    id: Uuid,
+) -> Option<&'s Arc<Topic>> {
     if id.is_zero() { state.image.topic(name) } else { state.image.topic_by_id(id) }
 }

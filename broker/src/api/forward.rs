@@ -12,47 +12,46 @@ use client::trace;
 use wire::{EnvelopeRequest, EnvelopeResponse, ErrorCode};
 
 use super::context::RequestContext;
-use super::{Body, dispatch, number};
+use super::{Body, dispatch, error_number};
 use crate::net::Reply;
 
 /// How long a request may look for a controller.
 const FORWARD_TIMEOUT: Duration = Duration::from_secs(10);
 /// Pause before it looks again.
-const PAUSE: Duration = Duration::from_millis(50);
+const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 
 /// Has the active controller answer a request, whichever node that is.
-pub(super) async fn to_controller(call: RequestContext, body: Body) -> Reply {
-    let shard = Rc::clone(call.shard());
+pub(super) async fn to_controller(ctx: RequestContext, body: Body) -> Reply {
+    let shard = Rc::clone(ctx.shard());
     let clock = &shard.replicas.node.world.clock;
     let deadline = clock.tick() + FORWARD_TIMEOUT;
-    let host = match call.context.peer.ip() {
+    let host = match ctx.context.peer.ip() {
         std::net::IpAddr::V4(ip) => Bytes::copy_from_slice(&ip.octets()),
         std::net::IpAddr::V6(ip) => Bytes::copy_from_slice(&ip.octets()),
     };
-    let Body { frame, at } = body;
+    let Body { frame, body_start: at } = body;
     let request = EnvelopeRequest {
         request_data: frame.freeze(),
-        request_principal: Some(call.context.session.identity().encode()),
+        request_principal: Some(ctx.context.session.identity().encode()),
         client_host_address: host,
         ..Default::default()
     };
     loop {
-        let is_here = call.node().leadership().is_me;
-        let problem = if is_here {
+        let is_local = ctx.node().leadership().is_active;
+        let error = if is_local {
             // A copy, for it may have to go elsewhere: such requests are small.
-            let body = Body { frame: BytesMut::from(&*request.request_data), at };
-            match dispatch(call.clone(), body).await {
+            let body = Body { frame: BytesMut::from(&*request.request_data), body_start: at };
+            match dispatch(ctx.clone(), body).await {
                 Reply::NotController => ErrorCode::NotController.name().to_owned(),
-                answered => return answered,
+                reply => return reply,
             }
         } else {
-            match trace::within(call.trace, shard.channel.pass_on(&request, FORWARD_TIMEOUT)).await
-            {
+            match trace::within(ctx.trace, shard.channel.forward(&request, FORWARD_TIMEOUT)).await {
                 Ok(EnvelopeResponse { error_code: 0, response_data: Some(data), .. }) => {
-                    call.was_passed_on();
+                    ctx.record_forwarded();
                     return framed(&data);
                 }
-                Ok(answer) => match ErrorCode::from_number(answer.error_code) {
+                Ok(response) => match ErrorCode::from_number(response.error_code) {
                     Some(ErrorCode::InvalidRequest) => {
                         return Reply::Close(
                             "the active controller cannot parse the forwarded request".to_owned(),
@@ -64,14 +63,14 @@ pub(super) async fn to_controller(call: RequestContext, body: Body) -> Reply {
             }
         };
         // A controller that stops has handed over: its successor is asked all the same.
-        let gives_up = !is_here && call.node().lifecycle.is_stopping();
-        if gives_up || clock.tick() >= deadline {
-            call.count([number(ErrorCode::RequestTimedOut)], Duration::ZERO);
+        let should_stop = !is_local && ctx.node().lifecycle.is_stopping();
+        if should_stop || clock.tick() >= deadline {
+            ctx.record_completion([error_number(ErrorCode::RequestTimedOut)], Duration::ZERO);
             // The client asks again, here or elsewhere: whether it was done, nobody knows.
-            return Reply::Close(format!("no response from the active controller: {problem}"));
+            return Reply::Close(format!("no response from the active controller: {error}"));
         }
         // An election is under way; it takes less than a second.
-        clock.sleep(PAUSE).await;
+        clock.sleep(RETRY_BACKOFF).await;
     }
 }
 
@@ -83,16 +82,16 @@ pub(crate) fn framed(data: &Bytes) -> Reply {
 }
 
 /// What an answer is without its length: how an Envelope carries it.
-pub(super) fn unframed(pieces: Vec<Bytes>) -> Bytes {
-    let mut whole = BytesMut::new();
-    for piece in pieces {
-        whole.extend_from_slice(&piece);
+pub(super) fn unframed(chunks: Vec<Bytes>) -> Bytes {
+    let mut frame = BytesMut::new();
+    for chunk in chunks {
+        frame.extend_from_slice(&chunk);
     }
-    let _length = whole.split_to(4.min(whole.len()));
-    whole.freeze()
+    let _length = frame.split_to(4.min(frame.len()));
+    frame.freeze()
 }
 
 /// An Envelope that was not opened.
-pub(super) fn refused(code: ErrorCode) -> EnvelopeResponse {
-    EnvelopeResponse { response_data: None, error_code: number(code), ..Default::default() }
+pub(super) fn error_response(code: ErrorCode) -> EnvelopeResponse {
+    EnvelopeResponse { response_data: None, error_code: error_number(code), ..Default::default() }
 }

@@ -3,7 +3,6 @@
 //! A row does not compile unless its request has an authorization [`Rule`]. Produce and Fetch receive the raw frame,
 //! which they parse without copying, and authorize each partition themselves. So does ShareFetch.
 
-mod answer;
 mod authorize;
 mod cluster;
 mod context;
@@ -14,6 +13,7 @@ mod maintenance;
 mod offsets;
 mod pipeline;
 mod placement;
+mod response;
 mod schemas;
 mod security;
 mod settings;
@@ -33,9 +33,9 @@ use world::clock::LocalFuture;
 
 use crate::net::Reply;
 use crate::node::Node;
-use answer::Codes;
 use authorize::Rule;
 use context::RequestContext;
+use response::Codes;
 
 pub use settings::LogLevels;
 
@@ -47,7 +47,7 @@ pub(crate) use pipeline::start;
 ///
 /// What is Klamm's own ([`ApiKey::is_private`]) and what brokers ask each other is privileged: answered on
 /// internal listeners, advertised on none.
-macro_rules! switchboard {
+macro_rules! api_table {
     (
         raw { $($raw_api:ident => $raw_room:ident::$raw_file:ident,)* }
         decoded { $($api:ident => $room:ident::$file:ident,)* }
@@ -78,7 +78,7 @@ macro_rules! switchboard {
     };
 }
 
-switchboard! {
+api_table! {
     raw {
         Produce => data::produce,
         Fetch => data::fetch,
@@ -185,7 +185,7 @@ switchboard! {
 /// A request's frame, and where its body begins.
 pub(crate) struct Body {
     pub(crate) frame: BytesMut,
-    pub(crate) at: usize,
+    pub(crate) body_start: usize,
 }
 
 /// The versions that are answered. Equal to Kafka's stable ones, but for what stands here.
@@ -206,7 +206,7 @@ pub(crate) fn advertised(key: ApiKey) -> std::ops::RangeInclusive<i16> {
 
 /// Decodes and authorizes a request, runs its handler, and encodes the response.
 fn decoded<R, F>(
-    call: RequestContext,
+    ctx: RequestContext,
     body: Body,
     handle: fn(RequestContext, R) -> F,
 ) -> LocalFuture<Reply>
@@ -217,37 +217,37 @@ where
 {
     let mut bytes = body.frame.freeze();
     // What follows a request is let be, as by Kafka: librdkafka 2.16 leaves three bytes behind a Metadata for all topics.
-    let request = R::decode(&mut Reader::new(bytes.split_off(body.at)), call.version);
+    let request = R::decode(&mut Reader::new(bytes.split_off(body.body_start)), ctx.version);
     match request {
         Ok(mut request) => {
-            let amend = match authorize::check(&call, &mut request) {
+            let amend = match authorize::check(&ctx, &mut request) {
                 Ok(amend) => amend,
-                Err(denied) => return Box::pin(std::future::ready(call.respond(denied))),
+                Err(denied) => return Box::pin(std::future::ready(ctx.respond(denied))),
             };
-            let is_audited = call.audit_changes(|| request.audit_lines(&call));
-            let answer = trace::within(call.trace, handle(call.clone(), request));
+            let is_audited = ctx.audit_changes(|| request.audit_lines(&ctx));
+            let response_future = trace::within(ctx.trace, handle(ctx.clone(), request));
             Box::pin(async move {
-                let mut response = answer.await;
+                let mut response = response_future.await;
                 if is_audited {
-                    call.audit_result(&mut response.codes());
+                    ctx.audit_result(&mut response.codes());
                 }
                 if let Some(amend) = amend {
-                    amend(&mut response, &call);
+                    amend(&mut response, &ctx);
                 }
-                call.respond(response)
+                ctx.respond(response)
             })
         }
-        Err(error) => reject(&call, format!("cannot read {} v{}: {error}", R::NAME, call.version)),
+        Err(error) => reject(&ctx, format!("cannot read {} v{}: {error}", R::NAME, ctx.version)),
     }
 }
 
 /// The answer, once the partitions of this broker obey what was decided: a client that then uses what it
 /// has asked for finds it so.
-async fn after_metadata_applied(node: Arc<Node>, answer: LocalFuture<Reply>) -> Reply {
-    let reply = answer.await;
+async fn after_metadata_applied(node: Arc<Node>, response_future: LocalFuture<Reply>) -> Reply {
+    let reply = response_future.await;
     // One that opens its logs obeys nothing yet, for minutes maybe, and other brokers pass on what they are asked.
     if node.lifecycle.is_serving() {
-        node.applied.reached(node.state().version).await;
+        node.applied.wait_for(node.state().version).await;
     }
     reply
 }
@@ -261,16 +261,16 @@ fn encode<R: Response>(response: &R, version: i16, correlation_id: i32) -> Reply
     }
 }
 
-fn reject(call: &RequestContext, reason: String) -> LocalFuture<Reply> {
-    Box::pin(std::future::ready(call.reject(reason)))
+fn reject(ctx: &RequestContext, reason: String) -> LocalFuture<Reply> {
+    Box::pin(std::future::ready(ctx.reject(reason)))
 }
 
 /// A code's number, which is what messages hold.
-fn number(code: ErrorCode) -> i16 {
+fn error_number(code: ErrorCode) -> i16 {
     code.number()
 }
 
 /// A message for the client.
-fn text(error: &impl std::fmt::Display) -> Option<Str> {
+fn error_message(error: &impl std::fmt::Display) -> Option<Str> {
     Some(Str::from(error.to_string().as_str()))
 }

@@ -21,7 +21,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use client::trace;
-use wire::frame::{Head, HeadError};
+use wire::frame::{RequestHead, RequestHeadError};
 use wire::{ApiKey, DecodeError, Reader};
 use world::clock::LocalFuture;
 
@@ -41,18 +41,18 @@ pub(crate) fn start(context: &Rc<ConnectionContext>, frame: BytesMut) -> LocalFu
 
 /// Runs the stages. A stage ends the request early by returning its reply as the error.
 fn run(context: &Rc<ConnectionContext>, frame: BytesMut) -> Result<LocalFuture<Reply>, Reply> {
-    let (call, body) = parse(context, frame)?;
-    check_version(&call)?;
-    authenticate(&call)?;
-    check_listener(&call)?;
-    check_available(&call)?;
-    Ok(call.metered(body, |call, body| {
-        match CONTROLLER.contains(&call.key)
-            && !call.context.is_forwarded
-            && !loggers::is_local(&call, &body)
+    let (ctx, body) = parse(context, frame)?;
+    check_version(&ctx)?;
+    authenticate(&ctx)?;
+    check_listener(&ctx)?;
+    check_available(&ctx)?;
+    Ok(ctx.metered(body, |ctx, body| {
+        match CONTROLLER.contains(&ctx.key)
+            && !ctx.context.is_forwarded
+            && !loggers::is_local(&ctx, &body)
         {
-            true => Box::pin(forward::to_controller(call, body)),
-            false => dispatch(call, body),
+            true => Box::pin(forward::to_controller(ctx, body)),
+            false => dispatch(ctx, body),
         }
     }))
 }
@@ -61,57 +61,57 @@ fn parse(
     context: &Rc<ConnectionContext>,
     frame: BytesMut,
 ) -> Result<(RequestContext, Body), Reply> {
-    let (head, at) = head(&frame)
+    let (header, body_start) = parse_header(&frame)
         .map_err(|error| Reply::Close(format!("cannot read the request's header: {error}")))?;
-    let Head { key, version, correlation_id, client_id, trace: sent } = head;
+    let RequestHead { key, version, correlation_id, client_id, trace: client_trace } = header;
     // A forwarded request continues the trace of its Envelope. Ordinary clients cannot choose what is traced.
-    let parent = trace::current().or_else(|| sent.filter(|_| context.is_privileged()));
+    let parent = trace::current().or_else(|| client_trace.filter(|_| context.is_privileged()));
     let (trace, parent_id) = (context.shard.tracer.begin(parent), parent.map(|it| it.span_id));
-    let began = context.shard.replicas.node.world.clock.tick();
+    let received_at = context.shard.replicas.node.world.clock.tick();
     let context = Rc::clone(context);
-    let call = RequestContext {
+    let ctx = RequestContext {
         context,
         key,
         version,
         correlation_id,
         client_id,
-        began,
+        received_at,
         trace,
         parent_id,
     };
-    call.replicas().counts().requests.asked(key);
-    Ok((call, Body { frame, at }))
+    ctx.replicas().counters().requests.record_request(key);
+    Ok((ctx, Body { frame, body_start }))
 }
 
-fn check_version(call: &RequestContext) -> Result<(), Reply> {
-    let (key, version) = (call.key, call.version);
+fn check_version(ctx: &RequestContext) -> Result<(), Reply> {
+    let (key, version) = (ctx.key, ctx.version);
     if !versions(key).contains(&version) {
         if key == ApiKey::ApiVersions {
             // Newer clients start this way, so it is not counted as a failure.
-            return Err(cluster::api_versions::unsupported(call));
+            return Err(cluster::api_versions::unsupported(ctx));
         }
-        return Err(call.reject(format!("version {version} of {} is not supported", key.name())));
+        return Err(ctx.reject(format!("version {version} of {} is not supported", key.name())));
     }
-    if is_old(key, version) && call.context.session.is_logged_in() {
-        call.context.old_client.get_or_init(|| {
-            let id = call.client_id.as_deref().unwrap_or_default();
-            call.logs().metrics.old_clients.enter(id, &format!("{} v{version}", key.name()))
+    if is_old_version(key, version) && ctx.context.session.is_logged_in() {
+        ctx.context.old_client.get_or_init(|| {
+            let id = ctx.client_id.as_deref().unwrap_or_default();
+            ctx.logs().metrics.old_clients.register(id, &format!("{} v{version}", key.name()))
         });
     }
     Ok(())
 }
 
-fn authenticate(call: &RequestContext) -> Result<(), Reply> {
-    let session = &call.context.session;
-    session.is_altering_credentials.set(call.key == ApiKey::AlterUserScramCredentials);
-    let is_login_step = match call.key {
+fn authenticate(ctx: &RequestContext) -> Result<(), Reply> {
+    let session = &ctx.context.session;
+    session.is_altering_credentials.set(ctx.key == ApiKey::AlterUserScramCredentials);
+    let is_login_step = match ctx.key {
         ApiKey::SaslAuthenticate => !matches!(*session.sasl.borrow(), crate::security::Sasl::Idle),
         key => LOGIN.contains(&key),
     };
     match session.is_logged_in() {
         _ if is_login_step => Ok(()),
-        false => Err(Reply::Close(format!("{} before the SASL login", call.key.name()))),
-        true if session.has_expired(call.began) => {
+        false => Err(Reply::Close(format!("{} before the SASL login", ctx.key.name()))),
+        true if session.has_expired(ctx.received_at) => {
             Err(Reply::Close("the SASL session has expired".to_owned()))
         }
         true => Ok(()),
@@ -120,12 +120,12 @@ fn authenticate(call: &RequestContext) -> Result<(), Reply> {
 
 /// Only controller APIs may be forwarded. Inter-broker APIs need an internal listener. So do private ones, unless ACLs
 /// protect them. The schema registry is for all clients.
-fn check_listener(call: &RequestContext) -> Result<(), Reply> {
-    let (key, context) = (call.key, &call.context);
+fn check_listener(ctx: &RequestContext) -> Result<(), Reply> {
+    let (key, context) = (ctx.key, &ctx.context);
     if context.is_forwarded && !CONTROLLER.contains(&key) {
-        return Err(call.reject(format!("{} cannot be forwarded", key.name())));
+        return Err(ctx.reject(format!("{} cannot be forwarded", key.name())));
     }
-    let config = &call.node().security.config;
+    let config = &ctx.node().security.config;
     let is_protected = config.has_authorizer()
         && (!config.allow_by_default || context.session.privilege() != Privilege::Acls);
     if (BETWEEN_BROKERS.contains(&key)
@@ -133,24 +133,26 @@ fn check_listener(call: &RequestContext) -> Result<(), Reply> {
         && !context.is_internal()
     {
         let reason = format!("{} is not available on listener {}", key.name(), context.listener);
-        return Err(call.reject(reason));
+        return Err(ctx.reject(reason));
     }
     Ok(())
 }
 
 /// A starting broker serves only logins and other brokers.
-fn check_available(call: &RequestContext) -> Result<(), Reply> {
-    if call.context.is_forwarded || LOGIN.contains(&call.key) || BETWEEN_BROKERS.contains(&call.key)
-    {
+fn check_available(ctx: &RequestContext) -> Result<(), Reply> {
+    if ctx.context.is_forwarded || LOGIN.contains(&ctx.key) || BETWEEN_BROKERS.contains(&ctx.key) {
         return Ok(());
     }
-    let lifecycle = &call.node().lifecycle;
-    if call.key == ApiKey::DescribeBrokers
-        && call.context.session.privilege() != Privilege::Acls
-        && let Some(why) = lifecycle.not_ready.why()
+    let lifecycle = &ctx.node().lifecycle;
+    if ctx.key == ApiKey::DescribeBrokers
+        && ctx.context.session.privilege() != Privilege::Acls
+        && let Some(reason) = lifecycle.not_ready.get()
     {
         // Only this broker knows why it is not ready, so the request is not forwarded.
-        return Err(call.answer(&maintenance::describe_brokers::hindered(&why), Duration::ZERO));
+        return Err(ctx.encode_response(
+            &maintenance::describe_brokers::not_ready_response(&reason),
+            Duration::ZERO,
+        ));
     }
     if !lifecycle.is_serving() {
         // Clients retry after a reset. Some give up after an orderly close.
@@ -161,25 +163,25 @@ fn check_available(call: &RequestContext) -> Result<(), Reply> {
 
 /// Whether records are written or read as before Kafka 2.1, which brought zstd (KIP-110) and leader epochs for consumers
 /// (KIP-320), and is the oldest that Kafka 4 promises to serve (KIP-896).
-fn is_old(key: ApiKey, version: i16) -> bool {
+fn is_old_version(key: ApiKey, version: i16) -> bool {
     matches!((key, version), (ApiKey::Produce, ..7) | (ApiKey::Fetch, ..10))
 }
 
 /// Reads the header off a copy of the frame's first bytes: the frame must stay the only owner of its
 /// buffer, so that Produce can stamp batches in place. Returns where the body begins.
-pub(super) fn head(frame: &[u8]) -> Result<(Head, usize), HeadError> {
+pub(super) fn parse_header(frame: &[u8]) -> Result<(RequestHead, usize), RequestHeadError> {
     /// Enough for any header but one with a very long client id or with tagged fields that nobody uses.
-    const USUAL_BYTES: usize = 128;
+    const INITIAL_BYTES: usize = 128;
     let read = |bytes: &[u8]| {
         let mut reader = Reader::new(Bytes::copy_from_slice(bytes));
-        let before = reader.remaining();
-        Head::decode(&mut reader).map(|head| (head, before - reader.remaining()))
+        let total = reader.remaining();
+        RequestHead::decode(&mut reader).map(|header| (header, total - reader.remaining()))
     };
-    let mut bytes = USUAL_BYTES;
+    let mut bytes = INITIAL_BYTES;
     loop {
         match read(&frame[..frame.len().min(bytes)]) {
             // Kafka Streams makes long client ids. The records behind them may be a hundred megabytes.
-            Err(HeadError::Decode(DecodeError::UnexpectedEnd { needed, .. }))
+            Err(RequestHeadError::Decode(DecodeError::UnexpectedEnd { needed, .. }))
                 if bytes < frame.len() =>
             {
                 bytes = 2 * bytes + needed;

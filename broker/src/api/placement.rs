@@ -14,7 +14,7 @@ use wire::visit::fetch::Fetch;
 use super::context::{Apis, ConnectionContext};
 use super::{pipeline, versions};
 use crate::ids::PartitionId;
-use crate::metrics::Client;
+use crate::metrics::ClientGuard;
 use crate::net::Placement;
 use crate::security::Session;
 use crate::shard::Shard;
@@ -24,7 +24,7 @@ pub(crate) struct DetachedContext {
     apis: Arc<Apis>,
     listener: Arc<str>,
     session: Session,
-    client: OnceCell<Client>,
+    client: OnceCell<ClientGuard>,
     software: OnceCell<(Box<str>, Box<str>)>,
 }
 
@@ -32,7 +32,7 @@ impl ConnectionContext {
     /// Places the connection at its first Fetch, before it has a fetch session. Clients stay where they are, so that
     /// those of one busy partition do not crowd its shard.
     pub(crate) fn placement(self: &Rc<Self>) -> Option<Placement> {
-        let (here, shards) = (self.shard.replicas.index, self.shard.replicas.router.len());
+        let (current_shard, shards) = (self.shard.replicas.index, self.shard.replicas.router.len());
         if shards == 1 || !self.is_privileged() {
             return None;
         }
@@ -42,7 +42,7 @@ impl ConnectionContext {
             if api == ApiKey::ApiVersions.number() || !std::mem::take(&mut is_new) {
                 return None;
             }
-            owner(frame, shards).filter(|owner| *owner != here)
+            owner(frame, shards).filter(|owner| *owner != current_shard)
         }))
     }
 
@@ -65,11 +65,12 @@ impl DetachedContext {
 
 /// The shard of all partitions in `frame`, if it is a follower's Fetch.
 fn owner(frame: &[u8], shards: usize) -> Option<usize> {
-    let (head, at) = pipeline::head(frame).ok()?;
+    let (head, body_start) = pipeline::parse_header(frame).ok()?;
     if head.key != ApiKey::Fetch || !versions(head.key).contains(&head.version) {
         return None;
     }
-    let request = Fetch::parse(frame, at, head.version).ok().filter(|it| it.replica_id >= 0)?;
+    let request =
+        Fetch::parse(frame, body_start, head.version).ok().filter(|it| it.replica_id >= 0)?;
     let mut owners = request.partitions().map(|partition| match partition.topic {
         TopicRef::Id(topic) => Some(PartitionId { topic, index: partition.index }.shard(shards)),
         TopicRef::Name(_) => None,

@@ -47,7 +47,7 @@ impl RequestContext {
                 &self.state().image.security().quotas,
                 &context.session,
                 client_id,
-                self.began,
+                self.received_at,
             );
         }
         !is_exempt

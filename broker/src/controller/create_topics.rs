@@ -1,6 +1,6 @@
 //! Creates topics on the active controller, for clients and for automatic creation.
 
-use config::Described;
+use config::ConfigDescription;
 use engine::metadata::{Assignment, CreateTopicError, CreatedTopic, NewTopic};
 use wire::create_topics::request::CreatableTopic;
 use wire::create_topics::response::{CreatableTopicConfigs, CreatableTopicResult};
@@ -15,31 +15,31 @@ pub(crate) async fn create(
     active: &ActiveController,
     request: CreateTopicsRequest,
 ) -> CreateTopicsResponse {
-    let asked: Vec<NewTopic> =
-        request.topics.iter().map(|topic| read(topic, random_topic_id(&active.node))).collect();
+    let requested: Vec<NewTopic> =
+        request.topics.iter().map(|topic| parse(topic, random_topic_id(&active.node))).collect();
     let validate_only = request.validate_only;
     let ignores_case = active.ignores_case;
-    let decided =
-        active.control.decide(move |c| c.create_topics_on(asked, validate_only, ignores_case));
-    let topics = match decided.await {
+    let decision =
+        active.control.decide(move |c| c.create_topics_on(requested, validate_only, ignores_case));
+    let topics = match decision.await {
         Ok(results) => results.into_iter().map(|(name, result)| describe(name, result)).collect(),
         Err(error) => {
-            let refuse = |topic: &CreatableTopic| CreatableTopicResult {
+            let error_result = |topic: &CreatableTopic| CreatableTopicResult {
                 error_code: error.code().number(),
                 error_message: Some(Str::from(error.to_string())),
                 ..empty(topic.name.clone())
             };
-            request.topics.iter().map(refuse).collect()
+            request.topics.iter().map(error_result).collect()
         }
     };
     CreateTopicsResponse { topics, ..Default::default() }
 }
 
-fn read(topic: &CreatableTopic, dice: [u64; 2]) -> NewTopic {
+fn parse(topic: &CreatableTopic, random_bits: [u64; 2]) -> NewTopic {
     let assignments = topic
         .assignments
         .iter()
-        .map(|one| Assignment { partition: one.partition_index, brokers: one.broker_ids.clone() });
+        .map(|it| Assignment { partition: it.partition_index, brokers: it.broker_ids.clone() });
     let configs = topic.configs.iter();
     NewTopic {
         name: topic.name.to_string(),
@@ -47,9 +47,9 @@ fn read(topic: &CreatableTopic, dice: [u64; 2]) -> NewTopic {
         replication_factor: topic.replication_factor,
         assignments: assignments.collect(),
         configs: configs
-            .map(|one| (one.name.to_string(), one.value.as_ref().map(ToString::to_string)))
+            .map(|it| (it.name.to_string(), it.value.as_ref().map(ToString::to_string)))
             .collect(),
-        dice,
+        random_bits,
     }
 }
 
@@ -75,7 +75,7 @@ fn describe(name: String, result: Result<CreatedTopic, CreateTopicError>) -> Cre
     }
 }
 
-fn describe_config(config: Described) -> CreatableTopicConfigs {
+fn describe_config(config: ConfigDescription) -> CreatableTopicConfigs {
     CreatableTopicConfigs {
         name: Str::from_static(config.key),
         value: config.value.map(Str::from),
@@ -88,6 +88,6 @@ fn describe_config(config: Described) -> CreatableTopicConfigs {
 
 /// Two random numbers for a new topic's id.
 fn random_topic_id(node: &Node) -> [u64; 2] {
-    let dice = &node.world.dice;
-    [dice.next_u64("topic-id"), dice.next_u64("topic-id")]
+    let rng = &node.world.rng;
+    [rng.next_u64("topic-id"), rng.next_u64("topic-id")]
 }

@@ -7,7 +7,7 @@
 use std::sync::{Arc, Mutex};
 
 use engine::metadata::{
-    Controller, Decision, Image, METADATA_VERSION, PartitionChanges, Record, Resource,
+    Controller, Decision, Image, METADATA_VERSION, PartitionChangeCounts, Record, Resource,
 };
 use tokio::sync::{mpsc, oneshot};
 use world::watch;
@@ -19,21 +19,24 @@ use crate::quorum::Quorum;
 /// Requests that share one proposal.
 const BATCH_MAX: usize = 256;
 
-type Answer = Box<dyn FnOnce(Result<(), CommitError>) + Send>;
+type Completion = Box<dyn FnOnce(Result<(), CommitError>) + Send>;
 /// What is decided on, and what is counted of it.
-type Desk<'a> = (&'a Controller<'a>, &'a mut PartitionChanges);
+type DecisionContext<'a> = (&'a Controller<'a>, &'a mut PartitionChangeCounts);
 /// What is to be decided; asked with an error, it passes that on and decides nothing.
-type Ask = Box<dyn FnOnce(Result<Desk<'_>, CommitError>) -> Option<(Vec<Record>, Answer)> + Send>;
+type WriteEvent = Box<
+    dyn FnOnce(Result<DecisionContext<'_>, CommitError>) -> Option<(Vec<Record>, Completion)>
+        + Send,
+>;
 
 /// Looks at all states that may hold now, and tells who asked.
-type Look = Box<dyn FnOnce(&[&State]) + Send>;
+type ReadEvent = Box<dyn FnOnce(&[&State]) + Send>;
 
 /// Asks the controller. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct EventQueueRef {
-    asks: mpsc::UnboundedSender<Ask>,
-    looks: mpsc::UnboundedSender<Look>,
-    changes: Arc<Mutex<PartitionChanges>>,
+    writes: mpsc::UnboundedSender<WriteEvent>,
+    reads: mpsc::UnboundedSender<ReadEvent>,
+    changes: Arc<Mutex<PartitionChangeCounts>>,
 }
 
 impl EventQueueRef {
@@ -49,37 +52,37 @@ impl EventQueueRef {
     /// The same where the records do not show all that is to be counted.
     pub(crate) async fn decide_and_count<R: Send + 'static>(
         &self,
-        decide: impl FnOnce(&Controller<'_>, &mut PartitionChanges) -> Decision<R> + Send + 'static,
+        decide: impl FnOnce(&Controller<'_>, &mut PartitionChangeCounts) -> Decision<R> + Send + 'static,
     ) -> Result<R, CommitError> {
-        let (tell, told) = oneshot::channel();
-        let ask: Ask = Box::new(move |desk| {
-            let (controller, changes) = match desk {
-                Ok(desk) => desk,
+        let (reply_tx, reply_rx) = oneshot::channel();
+        let write: WriteEvent = Box::new(move |context| {
+            let (controller, changes) = match context {
+                Ok(context) => context,
                 Err(error) => {
                     // The asker may have gone.
-                    let _ = tell.send(Err(error));
+                    let _ = reply_tx.send(Err(error));
                     return None;
                 }
             };
             let Decision { records, reply } = decide(controller, changes);
-            let answer: Answer = Box::new(move |committed| {
+            let complete: Completion = Box::new(move |committed| {
                 // The asker may have gone; the decision stands.
-                let _ = tell.send(committed.map(|()| reply));
+                let _ = reply_tx.send(committed.map(|()| reply));
             });
-            Some((records, answer))
+            Some((records, complete))
         });
-        self.asks.send(ask).map_err(|_| CommitError::Stopping)?;
-        told.await.map_err(|_| CommitError::Stopping)?
+        self.writes.send(write).map_err(|_| CommitError::Stopping)?;
+        reply_rx.await.map_err(|_| CommitError::Stopping)?
     }
 
     /// What the reply would be, if nothing had to be changed for it and whatever is being committed made no difference. It
     /// is told at once, however long disks take.
-    pub(crate) async fn look<R: PartialEq + Send + 'static>(
+    pub(crate) async fn try_read<R: PartialEq + Send + 'static>(
         &self,
         decide: impl Fn(&Controller<'_>) -> Decision<R> + Send + 'static,
     ) -> Option<R> {
-        let (tell, told) = oneshot::channel();
-        let look: Look = Box::new(move |states| {
+        let (reply_tx, reply_rx) = oneshot::channel();
+        let read: ReadEvent = Box::new(move |states| {
             let mut replies = states.iter().map(|state| {
                 let Decision { records, reply } = decide(&state.controller());
                 records.is_empty().then_some(reply)
@@ -87,14 +90,14 @@ impl EventQueueRef {
             let first = replies.next().flatten();
             let reply = first.filter(|first| replies.all(|other| other.as_ref() == Some(first)));
             // The asker may have gone.
-            let _ = tell.send(reply);
+            let _ = reply_tx.send(reply);
         });
-        self.looks.send(look).ok()?;
-        told.await.ok().flatten()
+        self.reads.send(read).ok()?;
+        reply_rx.await.ok().flatten()
     }
 
     /// What was decided here about partitions since the start.
-    pub(crate) fn changes(&self) -> PartitionChanges {
+    pub(crate) fn changes(&self) -> PartitionChangeCounts {
         *self.changes.lock().expect("no panic while it is held")
     }
 }
@@ -103,17 +106,17 @@ impl EventQueueRef {
 pub(crate) struct EventQueue {
     quorum: Quorum,
     states: watch::Receiver<Arc<State>>,
-    asks: mpsc::UnboundedReceiver<Ask>,
-    looks: mpsc::UnboundedReceiver<Look>,
+    writes: mpsc::UnboundedReceiver<WriteEvent>,
+    reads: mpsc::UnboundedReceiver<ReadEvent>,
     /// The version on which something was decided that may be committed yet.
     in_doubt: Option<u64>,
     budget: MetadataBudget,
-    changes: Arc<Mutex<PartitionChanges>>,
+    changes: Arc<Mutex<PartitionChangeCounts>>,
 }
 
 /// What some brokers could not read is not decided: the engine refuses what needs a higher level.
-fn assert_readable(records: &[Record], before: &Image) {
-    let mut level = before.metadata_version();
+fn assert_readable(records: &[Record], image: &Image) {
+    let mut level = image.metadata_version();
     for record in records {
         assert!(record.level() <= level, "level {level} is finalized: {record:?}");
         if let Record::Feature { name, level: finalized } = record
@@ -150,87 +153,89 @@ impl EventQueue {
         states: watch::Receiver<Arc<State>>,
         budget: MetadataBudget,
     ) -> (Self, EventQueueRef) {
-        let (ask, asks) = mpsc::unbounded_channel();
-        let (look, looks) = mpsc::unbounded_channel();
-        let changes: Arc<Mutex<PartitionChanges>> = Arc::default();
-        let control_ref = EventQueueRef { asks: ask, looks: look, changes: Arc::clone(&changes) };
-        (Self { quorum, states, asks, looks, in_doubt: None, budget, changes }, control_ref)
+        let (write_tx, writes) = mpsc::unbounded_channel();
+        let (read_tx, reads) = mpsc::unbounded_channel();
+        let changes: Arc<Mutex<PartitionChangeCounts>> = Arc::default();
+        let control_ref =
+            EventQueueRef { writes: write_tx, reads: read_tx, changes: Arc::clone(&changes) };
+        (Self { quorum, states, writes, reads, in_doubt: None, budget, changes }, control_ref)
     }
 
     /// Decides until the last [`EventQueueRef`] is gone.
     pub(crate) async fn run(mut self) {
-        let mut asks = Vec::with_capacity(BATCH_MAX);
+        let mut writes = Vec::with_capacity(BATCH_MAX);
         loop {
             tokio::select! {
                 biased;
                 // Few, and soon done. Behind the others they would wait as long as there are others.
-                Some(look) = self.looks.recv() => {
+                Some(read) = self.reads.recv() => {
                     let state = Arc::clone(&self.states.borrow());
-                    if self.quorum.leads() && self.in_doubt != Some(state.version) {
-                        look(&[&state]);
+                    if self.quorum.is_active_controller() && self.in_doubt != Some(state.version) {
+                        read(&[&state]);
                     }
                     continue;
                 }
-                count = self.asks.recv_many(&mut asks, BATCH_MAX) => if count == 0 { return },
+                count = self.writes.recv_many(&mut writes, BATCH_MAX) => if count == 0 { return },
             }
             match self.quorum.confirm_leadership().await {
-                Ok(()) => self.decide(asks.drain(..)).await,
-                Err(error) => asks.drain(..).for_each(|ask| {
-                    ask(Err(error.clone()));
+                Ok(()) => self.decide(writes.drain(..)).await,
+                Err(error) => writes.drain(..).for_each(|write| {
+                    write(Err(error.clone()));
                 }),
             }
         }
     }
 
-    async fn decide(&mut self, asks: impl Iterator<Item = Ask>) {
-        let before = Arc::clone(&self.states.borrow());
-        let mut next = State::clone(&before);
-        let decided_on = next.version;
-        let mut all = Vec::new();
-        let mut answers = Vec::new();
+    async fn decide(&mut self, writes: impl Iterator<Item = WriteEvent>) {
+        let base = Arc::clone(&self.states.borrow());
+        let mut next = State::clone(&base);
+        let base_version = next.version;
+        let mut encoded = Vec::new();
+        let mut completions = Vec::new();
         // Nobody else writes it.
         let mut changes = *self.changes.lock().expect("no panic while it is held");
-        for ask in asks {
+        for write in writes {
             // The quorum's heartbeats are sent by this thread as well.
             tokio::task::yield_now().await;
-            let decided = ask(Ok((&next.controller(), &mut changes)));
-            let Some((records, answer)) = decided else { continue };
+            let decision = write(Ok((&next.controller(), &mut changes)));
+            let Some((records, complete)) = decision else { continue };
             let limit = self.budget.limit(&next.settings.broker);
             if !next.image.admits(&records, limit) {
-                answer(Err(CommitError::MemoryLimit { limit }));
+                complete(Err(CommitError::MemoryLimit { limit }));
                 continue;
             }
             assert_readable(&records, &next.image);
             warn_of_ignored_settings(&records);
-            encode_records(&records, &mut all);
+            encode_records(&records, &mut encoded);
             changes.count(&records, &next.image);
             next.apply(&records, self.quorum.node());
-            answers.push(answer);
+            completions.push(complete);
         }
         // Where something may be decided yet, an answer that needs no change is true only once that is settled: a
         // broker that is about to be fenced would be told that it is not.
-        let is_certain = self.in_doubt != Some(decided_on);
-        let committed = match all.is_empty() && is_certain {
+        let is_certain = self.in_doubt != Some(base_version);
+        let committed = match encoded.is_empty() && is_certain {
             true => Ok(()),
             false => {
-                let mut proposed = std::pin::pin!(self.quorum.propose(decided_on, all.into()));
+                let mut proposed =
+                    std::pin::pin!(self.quorum.propose(base_version, encoded.into()));
                 loop {
                     tokio::select! {
                         biased;
                         committed = &mut proposed => break committed,
-                        Some(look) = self.looks.recv() => if is_certain && self.quorum.leads() {
-                            look(&[&before, &next]);
+                        Some(read) = self.reads.recv() => if is_certain && self.quorum.is_active_controller() {
+                            read(&[&base, &next]);
                         }
                     }
                 }
             }
         };
-        self.in_doubt = committed.is_err().then_some(decided_on);
+        self.in_doubt = committed.is_err().then_some(base_version);
         if committed.is_ok() {
             *self.changes.lock().expect("no panic while it is held") = changes;
         }
-        for answer in answers {
-            answer(committed.clone());
+        for complete in completions {
+            complete(committed.clone());
         }
     }
 }

@@ -13,11 +13,11 @@ use super::ActiveController;
 
 /// Since when brokers are fenced.
 #[derive(Debug, Default)]
-pub(crate) struct Fenced(BTreeMap<BrokerId, Seen>);
+pub(crate) struct FencedBrokers(BTreeMap<BrokerId, FencedAt>);
 
 /// A broker was seen fenced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Seen {
+struct FencedAt {
     /// Its registration.
     epoch: i64,
     /// The term of this controller: in another somebody else may have let it in meanwhile.
@@ -26,30 +26,35 @@ struct Seen {
     version: u64,
 }
 
-impl Fenced {
+impl FencedBrokers {
     /// The version in which that was seen first.
-    fn since(&mut self, id: BrokerId, seen: Seen) -> u64 {
-        let first = self.0.entry(id).or_insert(seen);
-        if (first.epoch, first.term) != (seen.epoch, seen.term) {
-            *first = seen;
+    fn first_observed(&mut self, id: BrokerId, observed: FencedAt) -> u64 {
+        let first = self.0.entry(id).or_insert(observed);
+        if (first.epoch, first.term) != (observed.epoch, observed.term) {
+            *first = observed;
         }
         first.version
     }
 }
 
 /// Whether a broker is fenced, and has obeyed the metadata that did it. What is decided now is not known to anybody yet.
-pub(super) fn knows_why(active: &ActiveController, id: BrokerId, obeyed: u64) -> bool {
+pub(super) fn has_applied_fencing(
+    active: &ActiveController,
+    id: BrokerId,
+    applied_version: u64,
+) -> bool {
     let (state, term) = (active.node.state(), active.node.leadership().term);
     let Some(broker) = state.image.broker(id).filter(|broker| broker.fenced) else {
-        let_in(active, id);
+        clear(active, id);
         return false;
     };
-    let seen = Seen { epoch: broker.epoch, term, version: state.version };
-    obeyed >= active.fenced.lock().unwrap_or_else(PoisonError::into_inner).since(id, seen)
+    let observed = FencedAt { epoch: broker.epoch, term, version: state.version };
+    applied_version
+        >= active.fenced.lock().unwrap_or_else(PoisonError::into_inner).first_observed(id, observed)
 }
 
 /// A broker is not fenced, or will not be: if it is later, that is another time.
-pub(super) fn let_in(active: &ActiveController, id: BrokerId) {
+pub(super) fn clear(active: &ActiveController, id: BrokerId) {
     active.fenced.lock().unwrap_or_else(PoisonError::into_inner).0.remove(&id);
 }
 
@@ -58,10 +63,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_counts_from_when_it_was_first_seen() {
-        let mut fenced = Fenced::default();
-        let mut since =
-            |epoch, term, version| fenced.since(BrokerId(1), Seen { epoch, term, version });
+    fn required_version_is_that_of_the_first_observation() {
+        let mut fenced = FencedBrokers::default();
+        let mut since = |epoch, term, version| {
+            fenced.first_observed(BrokerId(1), FencedAt { epoch, term, version })
+        };
         assert_eq!(since(5, 1, 10), 10);
         assert_eq!(since(5, 1, 20), 10, "what is decided meanwhile does not keep it out");
         assert_eq!(since(6, 1, 30), 30, "it has registered anew");

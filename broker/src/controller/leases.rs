@@ -9,7 +9,7 @@ use engine::BrokerId;
 use engine::metadata::{AcquireLeaseError, Controller, Decision, Lease, LeaseClock, NotHeld};
 use wire::{DisruptionLeaseRequest, DisruptionLeaseResponse, ErrorCode, Str};
 
-use super::{ActiveController, Ask, stopping_brokers, voters};
+use super::{ActiveController, ControllerRequest, stopping_brokers, voters};
 use crate::errors::KafkaCode;
 use crate::metadata::CommitError;
 
@@ -17,7 +17,7 @@ use crate::metadata::CommitError;
 pub(crate) const ACQUIRE: i8 = 0;
 pub(crate) const RENEW: i8 = 1;
 pub(crate) const RELEASE: i8 = 2;
-const TELL: i8 = 3;
+const DESCRIBE: i8 = 3;
 
 /// Why a request was refused, as its number says.
 const HELD: i8 = 1;
@@ -25,16 +25,16 @@ const UNSAFE: i8 = 2;
 const NOT_HELD: i8 = 3;
 
 /// Pause after the end of a lease could not be decided.
-const PAUSE: Duration = Duration::from_millis(100);
+const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 
 /// What a decision about the lease sees of the time.
-struct At<'a> {
+struct LeaseContext<'a> {
     active: &'a ActiveController,
     clock: std::sync::MutexGuard<'a, LeaseClock>,
 }
 
-impl<'a> At<'a> {
-    fn now(active: &'a ActiveController) -> Self {
+impl<'a> LeaseContext<'a> {
+    fn lock(active: &'a ActiveController) -> Self {
         Self { active, clock: active.lease_clock.lock().expect("no panic while it is held") }
     }
 
@@ -42,120 +42,125 @@ impl<'a> At<'a> {
         self.active.node.leadership().term
     }
 
-    fn is_over(&mut self, controller: &Controller<'_>) -> bool {
-        let (term, now) = (self.term(), self.active.node.now());
-        self.clock.is_over(controller.image, term, now)
+    fn is_expired(&mut self, controller: &Controller<'_>) -> bool {
+        let (term, lock) = (self.term(), self.active.node.now());
+        self.clock.is_expired(controller.image, term, lock)
     }
 
-    fn begin(&mut self, ttl_ms: i64) {
-        let (term, now) = (self.term(), self.active.node.now());
-        self.clock.begin(ttl_ms, term, now);
+    fn restart(&mut self, ttl_ms: i64) {
+        let (term, lock) = (self.term(), self.active.node.now());
+        self.clock.restart(ttl_ms, term, lock);
     }
 }
 
-impl Ask for DisruptionLeaseRequest {
-    async fn answer(self, active: &Arc<ActiveController>) -> DisruptionLeaseResponse {
+impl ControllerRequest for DisruptionLeaseRequest {
+    async fn handle(self, active: &Arc<ActiveController>) -> DisruptionLeaseResponse {
         let (broker, holder) = (BrokerId(self.broker_id), Arc::from(&*self.holder));
-        if self.operation == ACQUIRE && *self.holder == *stopping_brokers::holder(broker) {
-            stopping_brokers::note(active, broker);
+        if self.operation == ACQUIRE && *self.holder == *stopping_brokers::lease_holder(broker) {
+            stopping_brokers::record_request(active, broker);
         }
         let lease = Lease { broker, holder, ttl_ms: self.ttl_ms };
-        let refused = match self.operation {
+        let rejection = match self.operation {
             ACQUIRE => acquire(active, lease).await,
             RENEW => renew(active, lease).await,
             RELEASE => release(active, lease).await,
-            TELL => confirm(active).await,
+            DESCRIBE => confirm_leadership(active).await,
             other => Some((ErrorCode::InvalidRequest, 0, format!("unknown operation {other}"))),
         };
-        let (code, refusal, why) = match refused {
+        let (code, rejection_kind, message) = match rejection {
             None => (ErrorCode::None, 0, None),
-            Some((code, refusal, why)) => (code, refusal, Some(Str::from(why))),
+            Some((code, rejection_kind, message)) => {
+                (code, rejection_kind, Some(Str::from(message)))
+            }
         };
-        let answer = DisruptionLeaseResponse {
+        let response = DisruptionLeaseResponse {
             error_code: code.number(),
-            error_message: why,
-            refusal,
-            everybody_stops: stopping_brokers::everybody_stops(active),
+            error_message: message,
+            refusal: rejection_kind,
+            everybody_stops: stopping_brokers::all_are_stopping(active),
             ..Default::default()
         };
-        tell(active, answer)
+        with_lease(active, response)
     }
 }
 
 /// Adds who has the lease, and for how long.
-fn tell(active: &ActiveController, answer: DisruptionLeaseResponse) -> DisruptionLeaseResponse {
+fn with_lease(
+    active: &ActiveController,
+    response: DisruptionLeaseResponse,
+) -> DisruptionLeaseResponse {
     let (state, now, term) =
         (active.node.state(), active.node.now(), active.node.leadership().term);
-    let ends_at = At::now(active).clock.ends_at(&state.image, term, now);
-    match (state.image.lease(), ends_at) {
-        (Some(lease), Some(ends_at)) => DisruptionLeaseResponse {
+    let expires_at = LeaseContext::lock(active).clock.expires_at(&state.image, term, now);
+    match (state.image.lease(), expires_at) {
+        (Some(lease), Some(expires_at)) => DisruptionLeaseResponse {
             broker_id: lease.broker.0,
             holder: Str::from(&*lease.holder),
             ttl_ms: lease.ttl_ms,
-            remaining_ms: i64::try_from(ends_at.saturating_sub(now.tick).as_millis())
+            remaining_ms: i64::try_from(expires_at.saturating_sub(now.tick).as_millis())
                 .unwrap_or(i64::MAX),
-            ..answer
+            ..response
         },
-        _ => answer,
+        _ => response,
     }
 }
 
-type Refused = Option<(ErrorCode, i8, String)>;
+type Rejection = Option<(ErrorCode, i8, String)>;
 
-async fn acquire(active: &Arc<ActiveController>, lease: Lease) -> Refused {
+async fn acquire(active: &Arc<ActiveController>, lease: Lease) -> Rejection {
     let voters = voters(active).await;
-    let at = Arc::clone(active);
-    let decided = active.control.decide(move |controller| {
-        let mut at = At::now(&at);
-        let (is_over, ttl_ms) = (at.is_over(controller), lease.ttl_ms);
-        let decision = controller.acquire_lease(lease, is_over, &voters);
+    let ctx = Arc::clone(active);
+    let outcome = active.control.decide(move |controller| {
+        let mut ctx = LeaseContext::lock(&ctx);
+        let (is_expired, ttl_ms) = (ctx.is_expired(controller), lease.ttl_ms);
+        let decision = controller.acquire_lease(lease, is_expired, &voters);
         if decision.reply.is_ok() {
-            at.begin(ttl_ms);
+            ctx.restart(ttl_ms);
         }
         decision
     });
-    match decided.await {
+    match outcome.await {
         Ok(Ok(())) => None,
         Ok(Err(error)) => {
-            let refusal = match error {
+            let rejection_kind = match error {
                 AcquireLeaseError::Held(_) => HELD,
                 AcquireLeaseError::Unsafe { .. } => UNSAFE,
-                AcquireLeaseError::UnknownBroker(_) | AcquireLeaseError::Request(_) => 0,
+                AcquireLeaseError::UnknownBroker(_) | AcquireLeaseError::InvalidRequest(_) => 0,
             };
-            Some((error.code(), refusal, error.to_string()))
+            Some((error.code(), rejection_kind, error.to_string()))
         }
         Err(error) => Some((error.code(), 0, error.to_string())),
     }
 }
 
-async fn renew(active: &Arc<ActiveController>, asked: Lease) -> Refused {
-    let at = Arc::clone(active);
-    let decided = active.control.decide(move |controller| {
-        let mut at = At::now(&at);
-        let is_over = at.is_over(controller);
-        let decision = controller.renew_lease(asked.broker, &asked.holder, is_over);
+async fn renew(active: &Arc<ActiveController>, requested: Lease) -> Rejection {
+    let ctx = Arc::clone(active);
+    let outcome = active.control.decide(move |controller| {
+        let mut ctx = LeaseContext::lock(&ctx);
+        let is_expired = ctx.is_expired(controller);
+        let decision = controller.renew_lease(requested.broker, &requested.holder, is_expired);
         if let (Ok(()), Some(lease)) = (&decision.reply, controller.image.lease()) {
-            at.begin(lease.ttl_ms);
+            ctx.restart(lease.ttl_ms);
         }
         decision
     });
-    kept(decided.await)
+    to_rejection(outcome.await)
 }
 
-async fn release(active: &Arc<ActiveController>, asked: Lease) -> Refused {
-    let release = move |c: &Controller<'_>| c.release_lease(asked.broker, &asked.holder);
-    kept(active.control.decide(release).await)
+async fn release(active: &Arc<ActiveController>, requested: Lease) -> Rejection {
+    let release = move |c: &Controller<'_>| c.release_lease(requested.broker, &requested.holder);
+    to_rejection(active.control.decide(release).await)
 }
 
 /// Makes sure that what this node knows of the lease is what holds.
-async fn confirm(active: &Arc<ActiveController>) -> Refused {
-    let nothing = |_: &Controller<'_>| Decision { records: Vec::new(), reply: () };
-    let error = active.control.decide(nothing).await.err()?;
+async fn confirm_leadership(active: &Arc<ActiveController>) -> Rejection {
+    let no_op = |_: &Controller<'_>| Decision { records: Vec::new(), reply: () };
+    let error = active.control.decide(no_op).await.err()?;
     Some((error.code(), 0, error.to_string()))
 }
 
-fn kept(decided: Result<Result<(), NotHeld>, CommitError>) -> Refused {
-    match decided {
+fn to_rejection(outcome: Result<Result<(), NotHeld>, CommitError>) -> Rejection {
+    match outcome {
         Ok(Ok(())) => None,
         Ok(Err(error)) => Some((ErrorCode::InvalidRequest, NOT_HELD, error.to_string())),
         Err(error) => Some((error.code(), 0, error.to_string())),
@@ -163,35 +168,36 @@ fn kept(decided: Result<Result<(), NotHeld>, CommitError>) -> Refused {
 }
 
 /// Ends the lease when its time has run out, for ever. Only the active controller counts.
-pub(crate) async fn watch_lease(active: Arc<ActiveController>) {
+pub(crate) async fn run_lease_expiry(active: Arc<ActiveController>) {
     let clock = Arc::clone(&active.node.world.clock);
     let (mut leaderships, mut states) = (active.node.leaderships(), active.node.states());
     loop {
         let term = leaderships.borrow_and_update().active_term();
         let state = Arc::clone(&states.borrow_and_update());
-        let ends_at = term
-            .and_then(|term| At::now(&active).clock.ends_at(&state.image, term, active.node.now()));
+        let expires_at = term.and_then(|term| {
+            LeaseContext::lock(&active).clock.expires_at(&state.image, term, active.node.now())
+        });
         tokio::select! {
             biased;
             changed = leaderships.changed() => if changed.is_err() { return },
             changed = states.changed() => if changed.is_err() { return },
-            () = clock.sleep_until(ends_at.unwrap_or(Duration::MAX)), if ends_at.is_some() => {
-                end(&active).await;
+            () = clock.sleep_until(expires_at.unwrap_or(Duration::MAX)), if expires_at.is_some() => {
+                expire(&active).await;
             }
         }
     }
 }
 
-async fn end(active: &Arc<ActiveController>) {
-    let at = Arc::clone(active);
-    let decided = active.control.decide(move |controller| {
+async fn expire(active: &Arc<ActiveController>) {
+    let ctx = Arc::clone(active);
+    let outcome = active.control.decide(move |controller| {
         // It may have been renewed meanwhile.
-        let is_over = At::now(&at).is_over(controller);
-        let nothing = Decision { records: Vec::new(), reply: () };
-        if is_over { controller.end_lease() } else { nothing }
+        let is_expired = LeaseContext::lock(&ctx).is_expired(controller);
+        let no_op = Decision { records: Vec::new(), reply: () };
+        if is_expired { controller.clear_lease() } else { no_op }
     });
-    if let Err(error) = decided.await {
+    if let Err(error) = outcome.await {
         tracing::debug!(%error, "cannot release the expired disruption lease; will retry");
-        active.node.world.clock.sleep(PAUSE).await;
+        active.node.world.clock.sleep(RETRY_BACKOFF).await;
     }
 }

@@ -8,11 +8,11 @@ mod create_topics;
 mod event_queue;
 mod fenced;
 mod leases;
+mod min_isr;
 mod pending_isr_removals;
 mod reassignments;
 mod requests;
 mod sessions;
-mod settle;
 mod stopping_brokers;
 mod tiers;
 mod unclean_recovery;
@@ -28,7 +28,7 @@ use wire::Request;
 use world::tasks::spawn_local;
 
 use self::event_queue::{EventQueue, EventQueueRef};
-use self::fenced::Fenced;
+use self::fenced::FencedBrokers;
 use self::pending_isr_removals::PendingIsrRemovals;
 use self::sessions::HeartbeatTracker;
 use crate::memory::MetadataBudget;
@@ -37,17 +37,17 @@ use crate::quorum::{Quorum, QuorumRef};
 
 pub(crate) use balance::{LocalSizes, partition_sizes};
 pub(crate) use leases::{ACQUIRE, RELEASE, RENEW};
-pub(crate) use requests::session_told;
+pub(crate) use min_isr::apply_min_isr;
+pub(crate) use requests::granted_session_timeout;
 pub(crate) use sessions::{LocalShards, connection_lost};
-pub(crate) use settle::settle;
-pub(crate) use stopping_brokers::holder;
+pub(crate) use stopping_brokers::lease_holder;
 pub(crate) use unclean_recovery::{LocalLogs, elect_unclean};
 pub(crate) use voters::voters;
 
 /// What brokers ask of the active controller.
-pub(crate) trait Ask: Request + Sized {
+pub(crate) trait ControllerRequest: Request + Sized {
     /// Answers it on the node that is the active controller.
-    fn answer(self, active: &Arc<ActiveController>) -> impl Future<Output = Self::Response>;
+    fn handle(self, active: &Arc<ActiveController>) -> impl Future<Output = Self::Response>;
 }
 
 /// The controller of this node, with the state that is not stored in the metadata log.
@@ -63,10 +63,10 @@ pub(crate) struct ActiveController {
     lease_clock: Mutex<LeaseClock>,
     /// The metadata offset in each broker's last heartbeat.
     broker_offsets: Mutex<BTreeMap<BrokerId, u64>>,
-    departures: Mutex<PendingIsrRemovals>,
-    fenced: Mutex<Fenced>,
+    pending_isr_removals: Mutex<PendingIsrRemovals>,
+    fenced: Mutex<FencedBrokers>,
     /// When each stopping broker last requested the disruption lease.
-    stoppers: Mutex<BTreeMap<BrokerId, Duration>>,
+    stopping_brokers: Mutex<BTreeMap<BrokerId, Duration>>,
 }
 
 impl ActiveController {
@@ -89,9 +89,9 @@ impl ActiveController {
             heartbeats: HeartbeatTracker::default(),
             lease_clock: Mutex::default(),
             broker_offsets: Mutex::default(),
-            departures: Mutex::default(),
+            pending_isr_removals: Mutex::default(),
             fenced: Mutex::default(),
-            stoppers: Mutex::default(),
+            stopping_brokers: Mutex::default(),
         })
     }
 
@@ -102,13 +102,13 @@ impl ActiveController {
         longest_session: impl Fn() -> Duration + 'static,
         local: impl LocalSizes + LocalLogs + LocalShards + Clone + 'static,
     ) {
-        spawn_local(sessions::watch_sessions(Arc::clone(self), longest_session, local.clone()));
-        spawn_local(leases::watch_lease(Arc::clone(self)));
-        spawn_local(settle::settle_as_controller(Arc::clone(self)));
-        spawn_local(reassignments::carry_on_moves(Arc::clone(self)));
+        spawn_local(sessions::run_session_expiry(Arc::clone(self), longest_session, local.clone()));
+        spawn_local(leases::run_lease_expiry(Arc::clone(self)));
+        spawn_local(min_isr::apply_min_isr_on_election(Arc::clone(self)));
+        spawn_local(reassignments::run_reassignments(Arc::clone(self)));
         spawn_local(unclean_recovery::run(Arc::clone(self), local.clone()));
-        spawn_local(balance::carry_on_balance(Arc::clone(self), local));
-        spawn_local(balance::return_leaders(Arc::clone(self)));
+        spawn_local(balance::run_balancer(Arc::clone(self), local));
+        spawn_local(balance::run_preferred_leader_election(Arc::clone(self)));
     }
 
     /// The metadata offset in each broker's last heartbeat.

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use engine::metadata::internal_topics_lack_replicas;
+use engine::metadata::internal_topics_need_replicas;
 
 use super::ActiveController;
 use crate::metadata::{CommitError, State};
@@ -13,18 +13,18 @@ use crate::metadata::{CommitError, State};
 use engine::metadata::Controller;
 
 /// Pause between two steps, in which changes gather.
-const PAUSE: Duration = Duration::from_millis(100);
+const STEP_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Goes on for ever.
-pub(crate) async fn carry_on_moves(active: Arc<ActiveController>) {
+pub(crate) async fn run_reassignments(active: Arc<ActiveController>) {
     let (mut leaderships, mut states) = (active.node.leaderships(), active.node.states());
     loop {
-        let is_active = leaderships.borrow_and_update().is_me;
+        let is_active = leaderships.borrow_and_update().is_active;
         let state = Arc::clone(&states.borrow_and_update());
         if is_active && is_due(&state) {
-            let moved = step(&active, &state).await;
-            active.node.world.clock.sleep(PAUSE).await;
-            if let Err(error) = moved {
+            let result = step(&active, &state).await;
+            active.node.world.clock.sleep(STEP_INTERVAL).await;
+            if let Err(error) = result {
                 tracing::debug!(%error, "reassignments are waiting for the metadata quorum");
                 continue;
             }
@@ -39,17 +39,17 @@ pub(crate) async fn carry_on_moves(active: Arc<ActiveController>) {
 
 fn is_due(state: &State) -> bool {
     state.image.drains().next().is_some()
-        || internal_topics_lack_replicas(&state.image, &state.settings.broker)
+        || internal_topics_need_replicas(&state.image, &state.settings.broker)
 }
 
 async fn step(active: &ActiveController, state: &State) -> Result<(), CommitError> {
     let moves_max = state.settings.broker.drain_partitions_max;
     let moves_max = usize::try_from(moves_max).expect("the setting is at least 1");
-    active.control.decide(move |c| c.carry_on_drains(moves_max)).await?;
+    active.control.decide(move |c| c.advance_drains(moves_max)).await?;
     #[expect(
         clippy::redundant_closure_for_method_calls,
         reason = "the method alone is not general enough over the controller's lifetime"
     )]
-    let completed = active.control.decide(|c| c.complete_internal_topics()).await;
-    completed
+    let expanded = active.control.decide(|c| c.expand_internal_topics()).await;
+    expanded
 }

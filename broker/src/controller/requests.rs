@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use engine::broker_sessions::Event;
 use engine::metadata::{
     AlterPartition, Heartbeat, RegisterBrokerError, Registration, SupportedFeature,
 };
-use engine::sessions::Event;
 use engine::{BrokerId, LeaderEpoch};
 use wire::alter_partition::response::{PartitionData, TopicData};
 use wire::{
@@ -19,19 +19,19 @@ use wire::{
 };
 use world::tasks::spawn_local;
 
-use super::sessions::hear;
-use super::{ActiveController, Ask, fenced, pending_isr_removals};
+use super::sessions::record_event;
+use super::{ActiveController, ControllerRequest, fenced, pending_isr_removals};
 use crate::errors::KafkaCode;
 
-impl Ask for BrokerRegistrationRequest {
-    async fn answer(self, active: &Arc<ActiveController>) -> BrokerRegistrationResponse {
-        let refused = |code: ErrorCode| BrokerRegistrationResponse {
+impl ControllerRequest for BrokerRegistrationRequest {
+    async fn handle(self, active: &Arc<ActiveController>) -> BrokerRegistrationResponse {
+        let error_response = |code: ErrorCode| BrokerRegistrationResponse {
             error_code: code.number(),
             broker_epoch: -1,
             ..Default::default()
         };
         if *self.cluster_id != *active.node.cluster_id {
-            return refused(ErrorCode::InconsistentClusterId);
+            return error_response(ErrorCode::InconsistentClusterId);
         }
         let id = BrokerId(self.broker_id);
         let listeners = self.listeners.iter().map(|listener| config::Listener {
@@ -41,7 +41,7 @@ impl Ask for BrokerRegistrationRequest {
         });
         let settings = &active.node.state().settings;
         let mut names = self.listeners.iter().map(|listener| &*listener.name);
-        let is_controller_only = names.all(|name| settings.broker.is_controllers(name));
+        let is_controller_only = names.all(|name| settings.broker.is_controller_listener(name));
         let features = self.features.iter().map(|feature| SupportedFeature {
             name: (*feature.name).into(),
             min: feature.min_supported_version,
@@ -59,42 +59,42 @@ impl Ask for BrokerRegistrationRequest {
             is_controller_only,
         };
         let cluster_id = Arc::clone(&active.node.cluster_id);
-        let decided = active.control.decide_and_count(move |controller, changes| {
-            let known = controller.image.broker(registration.id);
+        let outcome = active.control.decide_and_count(move |controller, changes| {
+            let registered = controller.image.broker(registration.id);
             // Whoever is not fenced was heard of within its session.
-            let predecessor_is_alive = known.is_some_and(|known| !known.fenced);
+            let predecessor_is_alive = registered.is_some_and(|registered| !registered.fenced);
             let registration = Registration { predecessor_is_alive, ..registration };
-            let unproven = controller.unproven(&registration);
+            let unclean = controller.count_unclean_leaderships(&registration);
             let decision = controller.register_in(&cluster_id, registration);
             if decision.reply.is_ok() {
-                changes.unclean_elections += unproven;
+                changes.unclean_elections += unclean;
             }
             decision
         });
-        match decided.await {
+        match outcome.await {
             Ok(Ok(broker_epoch)) => {
-                hear(active, Event::Heard { id, epoch: broker_epoch });
+                record_event(active, Event::Contact { id, epoch: broker_epoch });
                 BrokerRegistrationResponse { broker_epoch, ..Default::default() }
             }
             Ok(Err(error)) => {
                 tracing::debug!(%error, "broker registration rejected");
-                refused(match error {
+                error_response(match error {
                     RegisterBrokerError::Duplicate { .. } => ErrorCode::DuplicateBrokerRegistration,
                     RegisterBrokerError::Feature { .. } => ErrorCode::UnsupportedVersion,
                     RegisterBrokerError::NoListeners { .. }
-                    | RegisterBrokerError::HoldsReplicas { .. } => ErrorCode::InvalidRegistration,
+                    | RegisterBrokerError::HasReplicas { .. } => ErrorCode::InvalidRegistration,
                 })
             }
-            Err(error) => refused(error.code()),
+            Err(error) => error_response(error.code()),
         }
     }
 }
 
-impl Ask for BrokerHeartbeatRequest {
-    async fn answer(self, active: &Arc<ActiveController>) -> BrokerHeartbeatResponse {
+impl ControllerRequest for BrokerHeartbeatRequest {
+    async fn handle(self, active: &Arc<ActiveController>) -> BrokerHeartbeatResponse {
         let (id, epoch) = (BrokerId(self.broker_id), self.broker_epoch);
-        let obeyed = u64::try_from(self.current_metadata_offset).unwrap_or(0);
-        let is_caught_up = fenced::knows_why(active, id, obeyed);
+        let applied_version = u64::try_from(self.current_metadata_offset).unwrap_or(0);
+        let is_caught_up = fenced::has_applied_fencing(active, id, applied_version);
         let heartbeat = Heartbeat {
             id,
             epoch,
@@ -102,45 +102,46 @@ impl Ask for BrokerHeartbeatRequest {
             want_shut_down: self.want_shut_down,
             is_caught_up,
         };
-        let refused = |code: ErrorCode| BrokerHeartbeatResponse {
+        let error_response = |code: ErrorCode| BrokerHeartbeatResponse {
             error_code: code.number(),
             is_fenced: true,
             ..Default::default()
         };
         let state = active.node.state();
-        let is_known = state.image.broker(id).is_some_and(|broker| broker.epoch == epoch);
-        let asked = is_known.then(|| Asked::begin(active, id, epoch));
-        if is_known {
-            let let_go = pending_isr_removals::let_go(Arc::clone(active), id, obeyed);
+        let is_registered = state.image.broker(id).is_some_and(|broker| broker.epoch == epoch);
+        let pending = is_registered.then(|| InFlightHeartbeat::begin(active, id, epoch));
+        if is_registered {
+            let removal =
+                pending_isr_removals::remove_from_isr(Arc::clone(active), id, applied_version);
             // Whoever is about to stop is told whether that was all. Others lead on, while it is decided.
             if self.want_shut_down {
-                let_go.await;
+                removal.await;
             } else {
-                spawn_local(let_go);
+                spawn_local(removal);
             }
         }
         // Its lease to lead must not end because something else takes long to commit.
-        let decided = match active.control.look(move |it| it.heartbeat(heartbeat)).await {
+        let outcome = match active.control.try_read(move |it| it.heartbeat(heartbeat)).await {
             Some(reply) => Ok(reply),
             None => {
-                let at = Arc::clone(active);
-                let decided = active.control.decide(move |controller| {
+                let shared = Arc::clone(active);
+                let outcome = active.control.decide(move |controller| {
                     let decision = controller.heartbeat(heartbeat);
                     if decision.reply.as_ref().is_ok_and(|reply| !reply.is_fenced) {
-                        fenced::let_in(&at, id);
+                        fenced::clear(&shared, id);
                     }
                     decision
                 });
-                decided.await
+                outcome.await
             }
         };
-        if asked.is_none() && matches!(decided, Ok(Ok(_))) {
-            hear(active, Event::Heard { id, epoch });
+        if pending.is_none() && matches!(outcome, Ok(Ok(_))) {
+            record_event(active, Event::Contact { id, epoch });
         }
-        drop(asked);
-        match decided {
+        drop(pending);
+        match outcome {
             Ok(Ok(reply)) => {
-                pending_isr_removals::look(active);
+                pending_isr_removals::refresh(active);
                 BrokerHeartbeatResponse {
                     is_caught_up,
                     is_fenced: reply.is_fenced,
@@ -149,8 +150,8 @@ impl Ask for BrokerHeartbeatRequest {
                     ..Default::default()
                 }
             }
-            Ok(Err(_)) => refused(ErrorCode::StaleBrokerEpoch),
-            Err(error) => refused(error.code()),
+            Ok(Err(_)) => error_response(ErrorCode::StaleBrokerEpoch),
+            Err(error) => error_response(error.code()),
         }
     }
 }
@@ -166,37 +167,37 @@ fn session_field(active: &ActiveController) -> TaggedFields {
 }
 
 /// How long a broker that was answered this may be silent before it is fenced; `None` if an older version answered.
-pub(crate) fn session_told(answer: &BrokerHeartbeatResponse) -> Option<Duration> {
-    let field = answer.unknown.as_slice().iter().find(|field| field.tag == SESSION_TAG)?;
+pub(crate) fn granted_session_timeout(response: &BrokerHeartbeatResponse) -> Option<Duration> {
+    let field = response.unknown.as_slice().iter().find(|field| field.tag == SESSION_TAG)?;
     let timeout_ms = u32::from_be_bytes(field.bytes[..].try_into().ok()?);
     Some(Duration::from_millis(u64::from(timeout_ms)))
 }
 
 /// A broker that waits for the answer to its heartbeat is not silent. Whatever the answer is, and if the connection ends
 /// before there is any, the next word is the broker's.
-struct Asked<'a> {
+struct InFlightHeartbeat<'a> {
     active: &'a ActiveController,
     id: BrokerId,
     epoch: i64,
 }
 
-impl<'a> Asked<'a> {
+impl<'a> InFlightHeartbeat<'a> {
     fn begin(active: &'a ActiveController, id: BrokerId, epoch: i64) -> Self {
-        hear(active, Event::Asked { id, epoch });
+        record_event(active, Event::HeartbeatReceived { id, epoch });
         Self { active, id, epoch }
     }
 }
 
-impl Drop for Asked<'_> {
+impl Drop for InFlightHeartbeat<'_> {
     fn drop(&mut self) {
-        hear(self.active, Event::Answered { id: self.id, epoch: self.epoch });
+        record_event(self.active, Event::HeartbeatCompleted { id: self.id, epoch: self.epoch });
     }
 }
 
-impl Ask for AlterPartitionRequest {
-    async fn answer(self, active: &Arc<ActiveController>) -> AlterPartitionResponse {
+impl ControllerRequest for AlterPartitionRequest {
+    async fn handle(self, active: &Arc<ActiveController>) -> AlterPartitionResponse {
         let (leader, epoch) = (BrokerId(self.broker_id), self.broker_epoch);
-        let asked = self.topics.iter().flat_map(|topic| {
+        let pending = self.topics.iter().flat_map(|topic| {
             topic.partitions.iter().map(|partition| AlterPartition {
                 topic_id: topic.topic_id,
                 index: partition.partition_index,
@@ -209,18 +210,18 @@ impl Ask for AlterPartitionRequest {
                     .collect(),
             })
         });
-        let asked: Vec<AlterPartition> = asked.collect();
-        let refused = |code: ErrorCode| AlterPartitionResponse {
+        let pending: Vec<AlterPartition> = pending.collect();
+        let error_response = |code: ErrorCode| AlterPartitionResponse {
             error_code: code.number(),
             ..Default::default()
         };
-        let decided = active
+        let outcome = active
             .control
-            .decide(move |controller| controller.alter_partitions(leader, epoch, asked));
-        let results = match decided.await {
+            .decide(move |controller| controller.alter_partitions(leader, epoch, pending));
+        let results = match outcome.await {
             Ok(Ok(results)) => results,
-            Ok(Err(_)) => return refused(ErrorCode::StaleBrokerEpoch),
-            Err(error) => return refused(error.code()),
+            Ok(Err(_)) => return error_response(ErrorCode::StaleBrokerEpoch),
+            Err(error) => return error_response(error.code()),
         };
         let mut topics: Vec<TopicData> = Vec::new();
         for ((topic_id, partition_index), result) in results {
@@ -252,14 +253,14 @@ impl Ask for AlterPartitionRequest {
     }
 }
 
-impl Ask for AllocateProducerIdsRequest {
-    async fn answer(self, active: &Arc<ActiveController>) -> AllocateProducerIdsResponse {
+impl ControllerRequest for AllocateProducerIdsRequest {
+    async fn handle(self, active: &Arc<ActiveController>) -> AllocateProducerIdsResponse {
         #[expect(
             clippy::redundant_closure_for_method_calls,
             reason = "the method alone is not general enough over the controller's lifetime"
         )]
-        let decided = active.control.decide(|controller| controller.allocate_producer_ids()).await;
-        match decided {
+        let outcome = active.control.decide(|controller| controller.allocate_producer_ids()).await;
+        match outcome {
             Ok(block) => AllocateProducerIdsResponse {
                 producer_id_start: block.first,
                 producer_id_len: i32::try_from(block.len).expect("a block is small"),
@@ -273,8 +274,8 @@ impl Ask for AllocateProducerIdsRequest {
     }
 }
 
-impl Ask for CreateTopicsRequest {
-    async fn answer(self, active: &Arc<ActiveController>) -> CreateTopicsResponse {
+impl ControllerRequest for CreateTopicsRequest {
+    async fn handle(self, active: &Arc<ActiveController>) -> CreateTopicsResponse {
         super::create_topics::create(active, self).await
     }
 }

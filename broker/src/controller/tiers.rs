@@ -3,46 +3,46 @@
 use std::sync::Arc;
 
 use engine::metadata::CommitTier;
-use engine::tier::{ObjectId, Tier};
+use engine::tier::{ManifestPointer, ObjectId};
 use engine::{BrokerId, LeaderEpoch};
 use wire::{CommitTierRequest, CommitTierResponse, ErrorCode, Str};
 
-use super::{ActiveController, Ask};
+use super::{ActiveController, ControllerRequest};
 use crate::errors::KafkaCode;
 
-impl Ask for CommitTierRequest {
-    async fn answer(self, active: &Arc<ActiveController>) -> CommitTierResponse {
-        let refused = |code: ErrorCode, why: String| CommitTierResponse {
+impl ControllerRequest for CommitTierRequest {
+    async fn handle(self, active: &Arc<ActiveController>) -> CommitTierResponse {
+        let error_response = |code: ErrorCode, reason: String| CommitTierResponse {
             error_code: code.number(),
-            error_message: Some(Str::from(why)),
+            error_message: Some(Str::from(reason)),
             ..Default::default()
         };
         let Ok(crc) = u32::try_from(self.manifest_crc) else {
-            return refused(
+            return error_response(
                 ErrorCode::InvalidRequest,
                 "the manifest CRC must fit in 32 bits".to_owned(),
             );
         };
         let (leader, epoch) = (BrokerId(self.broker_id), self.broker_epoch);
-        let asked = CommitTier {
+        let commit = CommitTier {
             topic_id: self.topic_id,
             index: self.partition_index,
-            tier: Tier {
+            pointer: ManifestPointer {
                 start: self.start_offset,
                 end: self.end_offset,
-                cleaned: self.cleaned_offset,
+                cleaned_offset: self.cleaned_offset,
                 generation: self.generation,
                 epoch: LeaderEpoch(self.leader_epoch),
                 manifest: ObjectId(u128::from_be_bytes(self.manifest_id.0)),
                 crc,
             },
         };
-        let decided =
-            active.control.decide(move |controller| controller.commit_tier(leader, epoch, asked));
-        match decided.await {
+        let decision =
+            active.control.decide(move |controller| controller.commit_tier(leader, epoch, commit));
+        match decision.await {
             Ok(Ok(())) => CommitTierResponse::default(),
-            Ok(Err(error)) => refused(error.code(), error.to_string()),
-            Err(error) => refused(error.code(), error.to_string()),
+            Ok(Err(error)) => error_response(error.code(), error.to_string()),
+            Err(error) => error_response(error.code(), error.to_string()),
         }
     }
 }

@@ -22,7 +22,7 @@ use crate::peer::Purpose;
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long an automatic election waits for a replica whose broker does not respond.
-const SILENT_WAIT: Duration = Duration::from_secs(3);
+const UNRESPONSIVE_WAIT: Duration = Duration::from_secs(3);
 /// How long it waits for one whose broker is starting.
 const STARTING_WAIT: Duration = Duration::from_secs(300);
 /// How long a requested election keeps asking replicas that have not caught up with the metadata.
@@ -45,7 +45,7 @@ pub(super) async fn run(active: Arc<ActiveController>, local: impl LocalLogs) {
     let mut pending = Pending::default();
     loop {
         let state = Arc::clone(&states.borrow_and_update());
-        if leaderships.borrow_and_update().is_me {
+        if leaderships.borrow_and_update().is_active {
             pending.update(&state, active.node.now().tick);
         } else {
             pending = Pending::default();
@@ -87,12 +87,12 @@ impl Pending {
             };
         }
         self.image = state.image.clone();
-        let before = std::mem::take(&mut self.since);
+        let previous = std::mem::take(&mut self.since);
         for topic in self.topics.iter().filter_map(|id| state.image.topic_by_id(*id)) {
             for (index, partition) in (0..).zip(&topic.partitions) {
                 if state.controller().is_recoverable(topic, partition) {
                     let key = (topic.id, index);
-                    self.since.insert(key, before.get(&key).copied().unwrap_or(now));
+                    self.since.insert(key, previous.get(&key).copied().unwrap_or(now));
                 }
             }
         }
@@ -107,13 +107,13 @@ async fn recover(
     // Read before the requests, so that a slow one does not use up the time of the other replicas.
     let now = active.node.now().tick;
     let ((reports, _), running) = tokio::join!(biased; collect(active, local, since.keys().copied()), running_brokers(active, local));
-    let decided = active.control.decide(move |controller| {
+    let decision = active.control.decide(move |controller| {
         controller.recover(&reports, |key, broker| {
-            let limit = if running.contains(&broker) { STARTING_WAIT } else { SILENT_WAIT };
+            let limit = if running.contains(&broker) { STARTING_WAIT } else { UNRESPONSIVE_WAIT };
             since.get(&key).is_none_or(|since| now < *since + limit)
         })
     });
-    match decided.await {
+    match decision.await {
         Ok(elected) => {
             for (partition, outcome) in elected {
                 if outcome.truncated_at.is_some() {
@@ -133,7 +133,7 @@ async fn recover(
 async fn running_brokers(active: &ActiveController, local: &impl LocalLogs) -> BTreeSet<BrokerId> {
     let (state, probe) = (active.node.state(), DescribeReplicaLogsRequest::default());
     let probes = state.image.brokers().map(async |(id, broker)| {
-        (!broker.fenced || ask(active, local, id, &probe).await.is_some()).then_some(id)
+        (!broker.fenced || request_logs(active, local, id, &probe).await.is_some()).then_some(id)
     });
     join_all(probes).await.into_iter().flatten().collect()
 }
@@ -142,14 +142,15 @@ async fn running_brokers(active: &ActiveController, local: &impl LocalLogs) -> B
 pub(crate) async fn elect_unclean(
     active: &Arc<ActiveController>,
     local: &impl LocalLogs,
-    asked: Option<Vec<(String, i32)>>,
+    requested: Option<Vec<(String, i32)>>,
     validate_only: bool,
 ) -> Result<UncleanElectionReply, CommitError> {
     let (clock, image) = (&active.node.world.clock, active.node.state().image.clone());
-    let keys: BTreeSet<Key> = match &asked {
-        Some(asked) => {
-            asked.iter().filter_map(|(name, index)| Some((image.topic(name)?.id, *index))).collect()
-        }
+    let keys: BTreeSet<Key> = match &requested {
+        Some(requested) => requested
+            .iter()
+            .filter_map(|(name, index)| Some((image.topic(name)?.id, *index)))
+            .collect(),
         None => image
             .topics()
             .flat_map(|it| (0..).take(it.partitions.len()).map(|index| (it.id, index)))
@@ -163,8 +164,10 @@ pub(crate) async fn elect_unclean(
         }
         clock.sleep(RETRY_INTERVAL).await;
     };
-    let reply =
-        active.control.decide(move |it| it.elect_unclean(asked, &reports, validate_only)).await?;
+    let reply = active
+        .control
+        .decide(move |it| it.elect_unclean(requested, &reports, validate_only))
+        .await?;
     for ((topic, index), result) in reply.iter().filter(|_| !validate_only) {
         if let Ok(Some(outcome)) = result {
             tracing::warn!(partition = %format_args!("{topic}-{index}"), %outcome, "unclean leader election");
@@ -191,7 +194,8 @@ async fn collect(
         }
     }
     let responses =
-        join_all(requests.iter().map(|(id, request)| ask(active, local, *id, request))).await;
+        join_all(requests.iter().map(|(id, request)| request_logs(active, local, *id, request)))
+            .await;
     let (mut reports, mut current) = (LogReports::new(), 0);
     for (broker, response) in requests.keys().zip(responses) {
         for log in response.into_iter().flat_map(|it| it.logs) {
@@ -204,7 +208,7 @@ async fn collect(
     (reports, current == requests.values().map(|it| it.partitions.len()).sum::<usize>())
 }
 
-async fn ask(
+async fn request_logs(
     active: &ActiveController,
     local: &impl LocalLogs,
     broker: BrokerId,
@@ -217,7 +221,7 @@ async fn ask(
         let (host, port) = active.node.address_of(broker)?;
         let connection = active.node.peers.connect(&host, port, Purpose::Controller).await.ok()?;
         // APIs between brokers are not advertised.
-        connection.ask_at(request, 0, REQUEST_TIMEOUT).await.ok()
+        connection.send_with_version(request, 0, REQUEST_TIMEOUT).await.ok()
     };
     let response = tokio::select! {
         biased;

@@ -9,18 +9,18 @@ use super::ActiveController;
 use crate::quorum::VoterProgress;
 
 /// How many entries of the metadata log may be on their way to a voter that is there.
-const UNDER_WAY: u64 = 100;
+const LAG_MAX: u64 = 100;
 
 /// The voters of the quorum, and those that the settings name beside; nobody once this node takes part no
 /// more.
 pub(crate) async fn voters(active: &Arc<ActiveController>) -> Vec<Voter> {
     let Some(progress) = active.quorum.progress().await else { return Vec::new() };
-    let needed = progress.high_watermark.saturating_sub(UNDER_WAY);
+    let needed = progress.high_watermark.saturating_sub(LAG_MAX);
     let voter = |VoterProgress { id, directory, log_end, .. }| {
         // Until a change is committed, the voter set without this node needs a majority too.
-        let is_current =
+        let is_caught_up =
             log_end.is_some_and(|end| end >= needed) && !progress.changing.contains(&id);
-        Voter { id, directory, is_member: true, is_current }
+        Voter { id, directory, is_member: true, is_caught_up }
     };
     let mut voters: Vec<Voter> = progress.voters.into_iter().map(voter).collect();
     let state = active.node.state();
@@ -30,7 +30,7 @@ pub(crate) async fn voters(active: &Arc<ActiveController>) -> Vec<Voter> {
         if !voters.iter().any(|voter| voter.id == id) {
             let directory = wire::Uuid::ZERO;
             let is_member = progress.changing.contains(&id);
-            voters.push(Voter { id, directory, is_member, is_current: false });
+            voters.push(Voter { id, directory, is_member, is_caught_up: false });
         }
     }
     voters

@@ -19,16 +19,16 @@ use wire::{
 };
 use world::watch;
 
-use super::{AskError, ControllerChannel};
-use crate::controller::session_told;
+use super::{ChannelError, ControllerChannel};
+use crate::controller::granted_session_timeout;
 use crate::log_manager::DiskFailure;
 use crate::node::Node;
 use crate::previous_broker_epoch;
 
 /// How long the controller may take to answer.
-const TIMEOUT: Duration = Duration::from_secs(2);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 /// Pause after it did not.
-const PAUSE: Duration = Duration::from_millis(50);
+const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 
 /// What this broker wants of the controller, and what that has answered. Shared by all threads.
 pub(crate) struct BrokerLifecycle {
@@ -39,19 +39,19 @@ pub(crate) struct BrokerLifecycle {
     /// Until when the last answered heartbeat lets it lead: monotonic milliseconds.
     lease_until_ms: AtomicU64,
     /// Until when what the controller has answered last is believed: monotonic milliseconds.
-    heard_until_ms: AtomicU64,
+    contact_until_ms: AtomicU64,
     /// The longest session timeout that a controller granted recently, and when that grant ends.
     longest_session: Mutex<(Duration, Duration)>,
-    wants_to_serve: AtomicBool,
-    wants_to_leave: AtomicBool,
-    standing: watch::Sender<Standing>,
+    is_ready_to_unfence: AtomicBool,
+    wants_shutdown: AtomicBool,
+    status: watch::Sender<BrokerStatus>,
     /// The next heartbeat is wanted now.
-    stirred: Notify,
+    heartbeat_now: Notify,
 }
 
 /// What the controller said last.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Standing {
+pub(crate) struct BrokerStatus {
     /// Whether it may lead and be in sync.
     pub(crate) is_unfenced: bool,
     /// Whether it may stop: nobody needs it to lead any more, and nobody waits for it.
@@ -65,12 +65,12 @@ impl BrokerLifecycle {
             incarnation,
             epoch: AtomicI64::new(-1),
             lease_until_ms: AtomicU64::new(0),
-            heard_until_ms: AtomicU64::new(0),
+            contact_until_ms: AtomicU64::new(0),
             longest_session: Mutex::default(),
-            wants_to_serve: AtomicBool::new(false),
-            wants_to_leave: AtomicBool::new(false),
-            standing: watch::channel(Standing::default()).0,
-            stirred: Notify::new(),
+            is_ready_to_unfence: AtomicBool::new(false),
+            wants_shutdown: AtomicBool::new(false),
+            status: watch::channel(BrokerStatus::default()).0,
+            heartbeat_now: Notify::new(),
         }
     }
 
@@ -97,46 +97,47 @@ impl BrokerLifecycle {
     }
 
     /// Whether the controller has answered lately, whatever it said.
-    pub(crate) fn is_heard(&self, now: Duration) -> bool {
-        millis(now) < self.heard_until_ms.load(Ordering::Acquire)
+    pub(crate) fn has_controller_contact(&self, now: Duration) -> bool {
+        millis(now) < self.contact_until_ms.load(Ordering::Acquire)
     }
 
     /// The logs are open: the controller may unfence this broker.
-    pub(crate) fn serve(&self) {
-        self.wants_to_serve.store(true, Ordering::Release);
+    pub(crate) fn set_ready_to_unfence(&self) {
+        self.is_ready_to_unfence.store(true, Ordering::Release);
     }
 
     /// The broker is about to stop: the controller is to give its leaderships away.
-    pub(crate) fn leave(&self) {
-        self.wants_to_leave.store(true, Ordering::Release);
-        self.stirred.notify_one();
+    pub(crate) fn begin_controlled_shutdown(&self) {
+        self.wants_shutdown.store(true, Ordering::Release);
+        self.heartbeat_now.notify_one();
     }
 
     /// Whether the broker is about to stop.
-    pub(crate) fn is_leaving(&self) -> bool {
-        self.wants_to_leave.load(Ordering::Acquire)
+    pub(crate) fn is_shutting_down(&self) -> bool {
+        self.wants_shutdown.load(Ordering::Acquire)
     }
 
     /// This broker obeys newer metadata. While it is about to stop others wait until the controller knows that.
-    pub(crate) fn obeyed(&self) {
-        if self.is_leaving() {
-            self.stirred.notify_one();
+    pub(crate) fn on_metadata_applied(&self) {
+        if self.is_shutting_down() {
+            self.heartbeat_now.notify_one();
         }
     }
 
     /// What the controller said last.
-    pub(crate) fn standing(&self) -> watch::Receiver<Standing> {
-        self.standing.subscribe()
+    pub(crate) fn status(&self) -> watch::Receiver<BrokerStatus> {
+        self.status.subscribe()
     }
 
     /// The controller has answered; that counts `until` then, whatever the one before has said.
-    fn answered(&self, answer: &BrokerHeartbeatResponse, until: Duration) {
-        if !answer.is_fenced {
+    fn on_heartbeat_response(&self, response: &BrokerHeartbeatResponse, until: Duration) {
+        if !response.is_fenced {
             self.lease_until_ms.store(millis(until), Ordering::Release);
         }
-        self.heard_until_ms.store(millis(until), Ordering::Release);
-        let said = Standing { is_unfenced: !answer.is_fenced, may_stop: answer.should_shut_down };
-        self.standing.send_if_modified(|standing| std::mem::replace(standing, said) != said);
+        self.contact_until_ms.store(millis(until), Ordering::Release);
+        let latest =
+            BrokerStatus { is_unfenced: !response.is_fenced, may_stop: response.should_shut_down };
+        self.status.send_if_modified(|status| std::mem::replace(status, latest) != latest);
     }
 }
 
@@ -154,55 +155,56 @@ pub(crate) struct RegistrationInfo {
 }
 
 /// Registers, trying until it is done; gives the epoch.
-pub(crate) async fn join(
-    membership: &BrokerLifecycle,
+pub(crate) async fn register(
+    lifecycle: &BrokerLifecycle,
     channel: &ControllerChannel,
-    who: &RegistrationInfo,
+    info: &RegistrationInfo,
 ) -> i64 {
-    let mut told = None;
+    let mut last_error_code = None;
     loop {
-        match channel.ask(registration_of(membership, who), TIMEOUT).await {
-            Ok(answer) if answer.error_code == 0 => {
-                membership.epoch.store(answer.broker_epoch, Ordering::Release);
-                membership.node.lifecycle.not_ready.clear();
-                return answer.broker_epoch;
+        match channel.send(registration_request(lifecycle, info), REQUEST_TIMEOUT).await {
+            Ok(response) if response.error_code == 0 => {
+                lifecycle.epoch.store(response.broker_epoch, Ordering::Release);
+                lifecycle.node.lifecycle.not_ready.clear();
+                return response.broker_epoch;
             }
-            Ok(answer) => {
-                let code = ErrorCode::from_number(answer.error_code);
+            Ok(response) => {
+                let code = ErrorCode::from_number(response.error_code);
                 let name = code.map_or("an unknown error", ErrorCode::name);
-                if told != Some(answer.error_code) {
-                    told = Some(answer.error_code);
-                    let why = why_not_registered(membership, code);
+                if last_error_code != Some(response.error_code) {
+                    last_error_code = Some(response.error_code);
+                    let reason = rejection_reason(lifecycle, code);
                     tracing::warn!(
                         error = name,
-                        why,
+                        why = reason,
                         "the controller rejected this broker's registration; retrying"
                     );
-                    membership
+                    lifecycle
                         .node
                         .lifecycle
                         .not_ready
-                        .tell(format!("not registered: {why} ({name})"));
+                        .set(format!("not registered: {reason} ({name})"));
                 }
             }
             Err(error) => tracing::debug!(%error, "cannot register yet"),
         }
-        membership.node.world.clock.sleep(PAUSE).await;
+        lifecycle.node.world.clock.sleep(RETRY_BACKOFF).await;
     }
 }
 
 /// What a person can do about it.
-fn why_not_registered(membership: &BrokerLifecycle, code: Option<ErrorCode>) -> String {
+fn rejection_reason(lifecycle: &BrokerLifecycle, code: Option<ErrorCode>) -> String {
     match code {
         Some(ErrorCode::UnsupportedVersion) => {
-            let ours = SupportedFeature::of_this_build();
-            let ours = ours.iter().map(|it| format!("{} {} to {}", it.name, it.min, it.max));
-            let ours = ours.collect::<Vec<_>>().join(", ");
-            let state = membership.node.state();
+            let supported = SupportedFeature::for_this_build();
+            let supported =
+                supported.iter().map(|it| format!("{} {} to {}", it.name, it.min, it.max));
+            let supported = supported.collect::<Vec<_>>().join(", ");
+            let state = lifecycle.node.state();
             let finalized = state.image.features().map(|(name, level)| format!("{name} {level}"));
             let finalized = finalized.collect::<Vec<_>>().join(", ");
             format!(
-                "this version supports {ours}, but the cluster has finalized {finalized}; hint: \
+                "this version supports {supported}, but the cluster has finalized {finalized}; hint: \
                  run a newer version of klamm"
             )
         }
@@ -211,7 +213,7 @@ fn why_not_registered(membership: &BrokerLifecycle, code: Option<ErrorCode>) -> 
                 .to_owned()
         }
         Some(ErrorCode::InvalidRegistration)
-            if membership.node.state().settings.broker.is_controller_only() =>
+            if lifecycle.node.state().settings.broker.is_controller_only() =>
         {
             "a dedicated controller cannot hold replicas; hint: set \
              process.roles=broker,controller, drain the node, and try again"
@@ -221,17 +223,17 @@ fn why_not_registered(membership: &BrokerLifecycle, code: Option<ErrorCode>) -> 
     }
 }
 
-fn registration_of(
-    membership: &BrokerLifecycle,
-    who: &RegistrationInfo,
+fn registration_request(
+    lifecycle: &BrokerLifecycle,
+    info: &RegistrationInfo,
 ) -> BrokerRegistrationRequest {
-    let listeners = who.listeners.iter().map(|listener| registration::Listener {
+    let listeners = info.listeners.iter().map(|listener| registration::Listener {
         name: Str::from(listener.name.as_str()),
         host: Str::from(listener.host.as_str()),
         port: listener.port,
         ..Default::default()
     });
-    let features = SupportedFeature::of_this_build();
+    let features = SupportedFeature::for_this_build();
     let features = features.iter().map(|feature| registration::Feature {
         name: Str::from(&*feature.name),
         min_supported_version: feature.min,
@@ -239,100 +241,107 @@ fn registration_of(
         ..Default::default()
     });
     BrokerRegistrationRequest {
-        broker_id: membership.node.id.0,
-        cluster_id: Str::from(&*membership.node.cluster_id),
-        incarnation_id: membership.incarnation,
+        broker_id: lifecycle.node.id.0,
+        cluster_id: Str::from(&*lifecycle.node.cluster_id),
+        incarnation_id: lifecycle.incarnation,
         listeners: listeners.collect(),
         features: features.collect(),
-        rack: who.rack.as_deref().map(Str::from),
-        log_dirs: vec![who.directory],
-        previous_broker_epoch: who.previous_epoch,
+        rack: info.rack.as_deref().map(Str::from),
+        log_dirs: vec![info.directory],
+        previous_broker_epoch: info.previous_epoch,
         ..Default::default()
     }
 }
 
 /// Says that the broker is there, for ever; registers again when the controller has forgotten it.
-pub(crate) async fn stay(
-    membership: Arc<BrokerLifecycle>,
+pub(crate) async fn run_heartbeats(
+    lifecycle: Arc<BrokerLifecycle>,
     channel: ControllerChannel,
-    mut who: RegistrationInfo,
+    mut info: RegistrationInfo,
     data_dir: PathBuf,
     disk_failure: DiskFailure,
 ) {
-    let clock = Arc::clone(&membership.node.world.clock);
+    let clock = Arc::clone(&lifecycle.node.world.clock);
     loop {
-        let asked_at = clock.tick();
-        match beat(&membership, &channel).await {
-            Ok(answer) if answer.error_code == 0 => {
-                let own = membership.node.state().settings.broker.broker_session_timeout_ms;
-                let own = Duration::from_millis(u64::from(own.unsigned_abs()));
+        let sent_at = clock.tick();
+        match send_heartbeat(&lifecycle, &channel).await {
+            Ok(response) if response.error_code == 0 => {
+                let local_timeout =
+                    lifecycle.node.state().settings.broker.broker_session_timeout_ms;
+                let local_timeout = Duration::from_millis(u64::from(local_timeout.unsigned_abs()));
                 // The controller's may be shorter, while brokers are restarted with another one.
-                let session = session_told(&answer).unwrap_or(own);
+                let session = granted_session_timeout(&response).unwrap_or(local_timeout);
                 // From when it was asked: the controller's own count began later.
-                membership.session_granted(session, asked_at);
-                membership.answered(&answer, asked_at + session);
-                if answer.is_fenced {
-                    clock.sleep(PAUSE).await;
+                lifecycle.session_granted(session, sent_at);
+                lifecycle.on_heartbeat_response(&response, sent_at + session);
+                if response.is_fenced {
+                    clock.sleep(RETRY_BACKOFF).await;
                     continue;
                 }
             }
-            Ok(answer) if answer.error_code == ErrorCode::StaleBrokerEpoch.number() => {
+            Ok(response) if response.error_code == ErrorCode::StaleBrokerEpoch.number() => {
                 // Fenced brokers keep their epoch; only a registration by another process, or a quorum
                 // that lost its past, makes it stale.
                 tracing::warn!("the broker epoch is stale; registering again");
-                if let Err(error) = join_again(&membership, &channel, &mut who, &data_dir).await {
+                if let Err(error) = register_again(&lifecycle, &channel, &mut info, &data_dir).await
+                {
                     // Who serves without having kept its epoch would be taken for one that never served.
-                    return disk_failure.tell(&error);
+                    return disk_failure.report(&error);
                 }
                 continue;
             }
-            Ok(_) | Err(AskError::NoController | AskError::Client(_)) => {
-                clock.sleep(PAUSE).await;
+            Ok(_) | Err(ChannelError::NoController | ChannelError::Client(_)) => {
+                clock.sleep(RETRY_BACKOFF).await;
                 continue;
             }
         }
-        let interval = membership.node.state().settings.broker.broker_heartbeat_interval_ms;
+        let interval = lifecycle.node.state().settings.broker.broker_heartbeat_interval_ms;
         tokio::select! {
             biased;
-            () = membership.stirred.notified() => {}
+            () = lifecycle.heartbeat_now.notified() => {}
             () = clock.sleep(Duration::from_millis(u64::from(interval.unsigned_abs()))) => {}
         }
     }
 }
 
-async fn join_again(
-    membership: &BrokerLifecycle,
+async fn register_again(
+    lifecycle: &BrokerLifecycle,
     channel: &ControllerChannel,
-    who: &mut RegistrationInfo,
+    info: &mut RegistrationInfo,
     data_dir: &Path,
 ) -> io::Result<()> {
-    let disk = &*membership.node.world.disk;
+    let disk = &*lifecycle.node.world.disk;
     // Its logs are open: they are what this very process left.
-    who.previous_epoch = membership.epoch();
-    previous_broker_epoch::begin(disk, data_dir, who.previous_epoch, membership.incarnation)?;
-    let epoch = join(membership, channel, who).await;
-    previous_broker_epoch::keep(disk, data_dir, epoch)
+    info.previous_epoch = lifecycle.epoch();
+    previous_broker_epoch::write_pending(
+        disk,
+        data_dir,
+        info.previous_epoch,
+        lifecycle.incarnation,
+    )?;
+    let epoch = register(lifecycle, channel, info).await;
+    previous_broker_epoch::write_registered(disk, data_dir, epoch)
 }
 
-async fn beat(
-    membership: &BrokerLifecycle,
+async fn send_heartbeat(
+    lifecycle: &BrokerLifecycle,
     channel: &ControllerChannel,
-) -> Result<BrokerHeartbeatResponse, AskError> {
-    let state = membership.node.state();
+) -> Result<BrokerHeartbeatResponse, ChannelError> {
+    let state = lifecycle.node.state();
     // What shards have yet to obey does not count: it may say who leads.
-    let version = membership.node.applied.lowest();
-    let epoch = membership.epoch();
-    let wants_to_serve = membership.wants_to_serve.load(Ordering::Acquire);
+    let version = lifecycle.node.applied.lowest();
+    let epoch = lifecycle.epoch();
+    let is_ready_to_unfence = lifecycle.is_ready_to_unfence.load(Ordering::Acquire);
     // Until then it would act on a state in which it is another process.
-    let is_known =
-        state.image.broker(membership.node.id).is_some_and(|broker| broker.epoch == epoch);
+    let is_registration_applied =
+        state.image.broker(lifecycle.node.id).is_some_and(|broker| broker.epoch == epoch);
     let request = BrokerHeartbeatRequest {
-        broker_id: membership.node.id.0,
+        broker_id: lifecycle.node.id.0,
         broker_epoch: epoch,
         current_metadata_offset: i64::try_from(version).unwrap_or(i64::MAX),
-        want_fence: !(wants_to_serve && is_known),
-        want_shut_down: membership.is_leaving(),
+        want_fence: !(is_ready_to_unfence && is_registration_applied),
+        want_shut_down: lifecycle.is_shutting_down(),
         ..Default::default()
     };
-    channel.ask(request, TIMEOUT).await
+    channel.send(request, REQUEST_TIMEOUT).await
 }

@@ -8,14 +8,14 @@ use engine::BrokerId;
 use wire::Request;
 use world::watch;
 
-use crate::controller::{ActiveController, Ask};
+use crate::controller::{ActiveController, ControllerRequest};
 use crate::peer::Purpose;
 use crate::peer_connections::{ConnectionKey, PeerConnections, PeerError};
 use crate::quorum::Leadership;
 
 /// Why there is no answer.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum AskError {
+pub(crate) enum ChannelError {
     /// An election is under way, or there is no majority.
     #[error("no active controller is known")]
     NoController,
@@ -36,63 +36,64 @@ impl ControllerChannel {
 
     /// Sends a request without retrying. The caller checks the response's error code, because the controller may
     /// have changed.
-    pub(crate) async fn ask<R: Ask>(
+    pub(crate) async fn send<R: ControllerRequest>(
         &self,
         request: R,
         timeout: Duration,
-    ) -> Result<R::Response, AskError> {
-        if self.local.node.leadership().is_me {
-            return Ok(request.answer(&self.local).await);
+    ) -> Result<R::Response, ChannelError> {
+        if self.local.node.leadership().is_active {
+            return Ok(request.handle(&self.local).await);
         }
-        self.ask_there(&request, timeout).await
+        self.send_remote(&request, timeout).await
     }
 
     /// Sends a request that has no local equivalent, such as an Envelope.
-    pub(crate) async fn pass_on<R: Request>(
+    pub(crate) async fn forward<R: Request>(
         &self,
         request: &R,
         timeout: Duration,
-    ) -> Result<R::Response, AskError> {
-        self.ask_there(request, timeout).await
+    ) -> Result<R::Response, ChannelError> {
+        self.send_remote(request, timeout).await
     }
 
-    async fn ask_there<R: Request>(
+    async fn send_remote<R: Request>(
         &self,
 
         request: &R,
         timeout: Duration,
-    ) -> Result<R::Response, AskError> {
+    ) -> Result<R::Response, ChannelError> {
         let mut leaderships = self.local.node.leaderships();
-        let leader = leaderships.borrow_and_update().leader.ok_or(AskError::NoController)?;
+        let leader = leaderships.borrow_and_update().leader.ok_or(ChannelError::NoController)?;
         // What brokers ask each other is advertised to nobody.
-        let newest = *R::API_KEY.versions().end();
-        let answer =
-            async { Ok(self.connection(leader).await?.ask_at(request, newest, timeout).await?) };
+        let version = *R::API_KEY.versions().end();
+        let response = async {
+            Ok(self.connection(leader).await?.send_with_version(request, version, timeout).await?)
+        };
         // One that is cut off may never answer: once there is another, nobody waits for it.
         tokio::select! {
             biased;
-            answer = answer => answer,
-            () = another(&mut leaderships, leader) => {
+            response = response => response,
+            () = leader_changed(&mut leaderships, leader) => {
                 self.connections.retain(|key| key.broker != leader);
-                Err(AskError::NoController)
+                Err(ChannelError::NoController)
             }
         }
     }
 
     /// A connection to the active controller, which is another node.
-    async fn connection(&self, leader: BrokerId) -> Result<Connection, AskError> {
+    async fn connection(&self, leader: BrokerId) -> Result<Connection, ChannelError> {
         self.connections.retain(|key| key.broker == leader);
         let connection =
             self.connections.get(ConnectionKey::new(leader, Purpose::Controller)).await;
         connection.map_err(|error| match error {
-            PeerError::NoAddress => AskError::NoController,
+            PeerError::NoAddress => ChannelError::NoController,
             PeerError::Client(error) => error.into(),
         })
     }
 }
 
 /// Completes when `leader` is no longer the active controller.
-async fn another(leaderships: &mut watch::Receiver<Leadership>, leader: BrokerId) {
+async fn leader_changed(leaderships: &mut watch::Receiver<Leadership>, leader: BrokerId) {
     while leaderships.borrow_and_update().leader == Some(leader) {
         if leaderships.changed().await.is_err() {
             return std::future::pending().await;

@@ -11,7 +11,7 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Call this before a permanent decision that depends on a setting. Returns `false` if the caller has to retry.
 pub(crate) async fn catch_up_with_controller(node: &Node, channel: &ControllerChannel) -> bool {
-    if node.leadership().is_me {
+    if node.leadership().is_active {
         return true;
     }
     // No version is newer than this one, so the response has no records.
@@ -23,7 +23,7 @@ pub(crate) async fn catch_up_with_controller(node: &Node, channel: &ControllerCh
     };
     let caught_up = async {
         let response =
-            channel.pass_on(&request, TIMEOUT).await.ok().filter(|it| it.error_code == 0)?;
+            channel.forward(&request, TIMEOUT).await.ok().filter(|it| it.error_code == 0)?;
         let (version, mut states) =
             (u64::try_from(response.committed_version).ok()?, node.states());
         while states.borrow_and_update().version < version {

@@ -7,8 +7,10 @@ mod metadata_barrier;
 mod producer_ids;
 mod topic_creation;
 
-pub(crate) use broker_lifecycle::{BrokerLifecycle, RegistrationInfo, join, stay};
-pub(crate) use channel::{AskError, ControllerChannel};
-pub(crate) use controlled_shutdown::{behind, give_lease_back, wait_until_safe};
+pub(crate) use broker_lifecycle::{BrokerLifecycle, RegistrationInfo, register, run_heartbeats};
+pub(crate) use channel::{ChannelError, ControllerChannel};
+pub(crate) use controlled_shutdown::{
+    lagging_partitions, release_lease_when_in_sync, wait_until_safe,
+};
 pub(crate) use metadata_barrier::catch_up_with_controller;
 pub(crate) use producer_ids::ProducerIdManager;

@@ -5,28 +5,28 @@ use std::time::Duration;
 
 use wire::AllocateProducerIdsRequest;
 
-use super::{AskError, BrokerLifecycle, ControllerChannel};
+use super::{BrokerLifecycle, ChannelError, ControllerChannel};
 
 /// The unused part of a block.
 #[derive(Clone, Copy, Debug, Default)]
-struct ProducerIds {
+struct ProducerIdBlock {
     next: i64,
-    left: i64,
+    remaining: i64,
 }
 
 /// Why no producer id can be given now.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum NoProducerId {
+pub(crate) enum ProducerIdError {
     #[error(transparent)]
-    Unasked(#[from] AskError),
+    Channel(#[from] ChannelError),
     #[error("the controller returned error {0}")]
-    Refused(i16),
+    Rejected(i16),
 }
 
 /// The broker's current block of producer ids.
 #[derive(Default)]
 pub(crate) struct ProducerIdManager {
-    producer_ids: Mutex<ProducerIds>,
+    producer_ids: Mutex<ProducerIdBlock>,
 }
 
 impl ProducerIdManager {
@@ -34,36 +34,38 @@ impl ProducerIdManager {
     pub(crate) async fn next_producer_id(
         &self,
         channel: &ControllerChannel,
-        membership: &BrokerLifecycle,
-    ) -> Result<i64, NoProducerId> {
+        lifecycle: &BrokerLifecycle,
+    ) -> Result<i64, ProducerIdError> {
         const TIMEOUT: Duration = Duration::from_secs(5);
         loop {
             if let Some(id) = self.take_producer_id() {
                 return Ok(id);
             }
             let request = AllocateProducerIdsRequest {
-                broker_id: membership.node.id.0,
-                broker_epoch: membership.epoch(),
+                broker_id: lifecycle.node.id.0,
+                broker_epoch: lifecycle.epoch(),
                 ..Default::default()
             };
-            let block = channel.ask(request, TIMEOUT).await?;
+            let block = channel.send(request, TIMEOUT).await?;
             if block.error_code != 0 {
-                return Err(NoProducerId::Refused(block.error_code));
+                return Err(ProducerIdError::Rejected(block.error_code));
             }
             let mut ids = self.producer_ids.lock().expect("no panic while it is held");
             // Two askers may have asked at once: the later block wins, ids of the other are skipped.
-            *ids =
-                ProducerIds { next: block.producer_id_start, left: block.producer_id_len.into() };
+            *ids = ProducerIdBlock {
+                next: block.producer_id_start,
+                remaining: block.producer_id_len.into(),
+            };
         }
     }
 
     fn take_producer_id(&self) -> Option<i64> {
         let mut ids = self.producer_ids.lock().expect("no panic while it is held");
-        if ids.left == 0 {
+        if ids.remaining == 0 {
             return None;
         }
         let id = ids.next;
-        *ids = ProducerIds { next: id + 1, left: ids.left - 1 };
+        *ids = ProducerIdBlock { next: id + 1, remaining: ids.remaining - 1 };
         Some(id)
     }
 }

@@ -20,8 +20,10 @@ impl ControllerChannel {
         state: &State,
         names: impl IntoIterator<Item = String>,
     ) -> BTreeMap<String, (ErrorCode, String)> {
-        self.create_as_specified(names.into_iter().map(|name| describe(state, &name)).collect())
-            .await
+        self.create_as_specified(
+            names.into_iter().map(|name| default_topic(state, &name)).collect(),
+        )
+        .await
     }
 
     /// As [`Self::create_topics`], with explicit partition counts and settings.
@@ -34,26 +36,26 @@ impl ControllerChannel {
             timeout_ms: i32::try_from(TIMEOUT.as_millis()).expect("it is seconds"),
             ..Default::default()
         };
-        let answer = match self.ask(request, TIMEOUT).await {
-            Ok(answer) => answer,
+        let response = match self.send(request, TIMEOUT).await {
+            Ok(response) => response,
             Err(error) => {
                 // The client asks again: it was told that they do not exist.
                 let failed = (ErrorCode::LeaderNotAvailable, error.to_string());
-                return topics.iter().map(|one| (one.name.to_string(), failed.clone())).collect();
+                return topics.iter().map(|it| (it.name.to_string(), failed.clone())).collect();
             }
         };
-        let failed = answer.topics.into_iter().filter_map(|topic| {
+        let failed = response.topics.into_iter().filter_map(|topic| {
             let code = ErrorCode::from_number(topic.error_code)?;
-            let why = topic.error_message.map_or_else(String::new, |why| why.to_string());
-            let is_there = matches!(code, ErrorCode::None | ErrorCode::TopicAlreadyExists);
-            (!is_there).then(|| (topic.name.to_string(), (code, why)))
+            let reason = topic.error_message.map_or_else(String::new, |reason| reason.to_string());
+            let exists = matches!(code, ErrorCode::None | ErrorCode::TopicAlreadyExists);
+            (!exists).then(|| (topic.name.to_string(), (code, reason)))
         });
         failed.collect()
     }
 }
 
 /// With everything by default, or as an internal topic has to be.
-fn describe(state: &State, name: &str) -> CreatableTopic {
+fn default_topic(state: &State, name: &str) -> CreatableTopic {
     let mut topic = CreatableTopic {
         name: Str::from(name),
         num_partitions: -1,

@@ -7,9 +7,9 @@ use std::time::Duration;
 use config::BrokerConfig;
 use engine::ProducerEpoch;
 use engine::Token;
-use engine::group::{CommitReply, CommitRequest, OffsetsWanted, ShareStep, TypedRequest};
+use engine::group::{CommitReply, CommitRequest, OffsetSelection, ShareStep, TypedRequest};
 use engine::group::{
-    EncodedRecord, GroupConfig, Groups, Progress, RecordError, Reply, Request, RetainedMemory,
+    EncodedRecord, GroupConfig, GroupProgress, Groups, RecordError, Reply, Request, RetainedMemory,
 };
 use engine::log::LogConfig;
 use engine::metadata::CONSUMER_OFFSETS;
@@ -21,14 +21,14 @@ use wire::ErrorCode;
 use wire::record::{HEADER_LEN, NewRecord, Record};
 
 use super::state_machine::{CoordinatorShard, Effects};
-use super::{Coordinator, Unavailable, committed, within};
+use super::{Coordinator, Unavailable, committed, with_timeout};
 use crate::errors::KafkaCode;
 use crate::ids::PartitionId;
-use crate::memory::Allowance;
+use crate::memory::MemoryBudget;
 use crate::metadata::State;
 use crate::replica_manager::ReplicaManager;
 use crate::router::Router;
-use crate::tier::Tiers;
+use crate::tier::TieredStorage;
 
 impl From<engine::group::Effects> for Effects<Groups> {
     fn from(effects: engine::group::Effects) -> Self {
@@ -61,7 +61,7 @@ impl CoordinatorShard for Groups {
     }
 
     fn replay(&mut self, record: &Record<'_>, pending: Option<i64>) -> Result<(), RecordError> {
-        EncodedRecord::read(record).map_or(Ok(()), |encoded| match pending {
+        EncodedRecord::from_record(record).map_or(Ok(()), |encoded| match pending {
             Some(producer_id) => self.apply_pending(producer_id, &encoded),
             None => self.apply(&encoded),
         })
@@ -72,7 +72,7 @@ impl CoordinatorShard for Groups {
     }
 
     fn on_loaded(&mut self, now: Now) -> Effects<Self> {
-        self.loaded(now).into()
+        self.finish_loading(now).into()
     }
 
     fn on_request(&mut self, token: Token, request: Request, now: Now) -> Effects<Self> {
@@ -84,7 +84,7 @@ impl CoordinatorShard for Groups {
     }
 
     fn on_committed(&mut self) {
-        self.committed();
+        self.mark_committed();
     }
 
     fn deadline(&self) -> Option<Duration> {
@@ -96,11 +96,11 @@ impl CoordinatorShard for Groups {
     }
 
     fn on_resumed(&mut self, pause: Duration, now: Now) {
-        self.put_off(pause, now);
+        self.extend_deadlines(pause, now);
     }
 
     fn on_topics_deleted(&mut self, topics: &[(Arc<str>, TopicId)]) -> (Effects<Self>, bool) {
-        let (effects, more) = self.topics_deleted(topics);
+        let (effects, more) = self.remove_deleted_topics(topics);
         (effects.into(), more)
     }
 
@@ -136,14 +136,14 @@ impl GroupCoordinator {
     /// Creates the group coordinators of a shard. `offset_memory` is the budget for state that outlives its clients.
     pub(crate) fn for_groups(
         replicas: &Rc<ReplicaManager>,
-        tiers: Arc<Tiers>,
+        tiers: Arc<TieredStorage>,
         router: Router<Self>,
-        memory: Allowance,
-        offset_memory: Allowance,
+        memory: MemoryBudget,
+        offset_memory: MemoryBudget,
     ) -> Rc<Self> {
         let counters = Rc::clone(replicas);
         let on_discarded = move |_, (group, count): (Arc<str>, u64)| {
-            counters.counts().share.discarded.add(count);
+            counters.counters().share.discarded.add(count);
             tracing::warn!(
                 ?group,
                 count,
@@ -167,11 +167,11 @@ impl GroupCoordinator {
     pub(crate) async fn wait_until_stable(
         self: &Rc<Self>,
         group: &Arc<str>,
-        offsets: &OffsetsWanted,
+        offsets: &OffsetSelection,
     ) -> Result<(), Unavailable> {
         let (id, offsets) = (Arc::clone(group), offsets.clone());
         let pending = self.on_runtime(group, move |runtime| {
-            runtime.settle(|groups| groups.is_stable(&id, &offsets))
+            runtime.wait_until_stable(|groups| groups.is_stable(&id, &offsets))
         });
         committed(pending.await?).await
     }
@@ -215,22 +215,22 @@ impl GroupCoordinator {
             committed(pending).await.map(|_| result)
         };
         let clock = &*self.replicas.node.world.clock;
-        within(clock, SHARE_WRITE_TIMEOUT, result).await.map_err(|error| error.code())?
+        with_timeout(clock, SHARE_WRITE_TIMEOUT, result).await.map_err(|error| error.code())?
     }
 
     /// The share partitions with pending dead letters, of the groups in one partition. Empty while it is loading.
-    pub(crate) fn archiving(&self, of: PartitionId) -> Vec<(Arc<str>, PartitionKey)> {
-        let runtime = self.runtimes.borrow().get(&of).cloned();
+    pub(crate) fn archiving(&self, id: PartitionId) -> Vec<(Arc<str>, PartitionKey)> {
+        let runtime = self.runtimes.borrow().get(&id).cloned();
         runtime
-            .and_then(|it| it.look(|groups| groups.archiving_share_partitions()).ok())
+            .and_then(|it| it.read(|groups| groups.archiving_share_partitions()).ok())
             .unwrap_or_default()
     }
 
     /// The committed offsets of the groups in one partition. Empty while it is loading.
-    pub(crate) fn progress(&self, of: PartitionId) -> Vec<Progress> {
-        let runtime = self.runtimes.borrow().get(&of).cloned();
+    pub(crate) fn progress(&self, id: PartitionId) -> Vec<GroupProgress> {
+        let runtime = self.runtimes.borrow().get(&id).cloned();
         runtime
-            .and_then(|runtime| runtime.look(|groups| groups.progress()).ok())
+            .and_then(|runtime| runtime.read(|groups| groups.progress()).ok())
             .unwrap_or_default()
     }
 }

@@ -9,22 +9,22 @@ use std::sync::Arc;
 
 use bytes::BytesMut;
 use engine::log::admit::Origin;
-use engine::log::compact::Aborts;
+use engine::log::compact::AbortedTransactions;
 use engine::{Now, Offset};
 use futures_util::future::LocalBoxFuture;
 use tokio::sync::oneshot;
 use wire::record::{Batches, Limits};
 use world::Clock;
-use world::tasks::Turns;
+use world::tasks::PeriodicYield;
 
 use super::Unavailable;
 use super::state_machine::CoordinatorShard;
 use crate::ids::PartitionId;
 use crate::log_reader::{LogReader, Reader};
 use crate::metadata::State;
-use crate::partition::{Acks, AppendOutcome, FetchWait, Refused, View};
+use crate::partition::{Acks, AppendOutcome, AppendRejection, FetchIsolation, FetchWait};
 use crate::replica_manager::ReplicaManager;
-use crate::tier::Tiers;
+use crate::tier::TieredStorage;
 
 /// Bytes of log read at a time.
 const CHUNK_BYTES: usize = 1 << 20;
@@ -52,7 +52,7 @@ pub(super) trait CoordinatorLog<S> {
 /// A partition of this shard.
 pub(super) struct InternalPartition {
     pub(super) replicas: Rc<ReplicaManager>,
-    pub(super) tiers: Arc<Tiers>,
+    pub(super) tiers: Arc<TieredStorage>,
     pub(super) id: PartitionId,
 }
 
@@ -66,15 +66,15 @@ impl<S: CoordinatorShard> CoordinatorLog<S> for InternalPartition {
     }
 
     fn check_writable(&self) -> Result<(), Unavailable> {
-        let result = self.replicas.takes_batches(self.id, Origin::Coordinator, Acks::All);
+        let result = self.replicas.check_writable(self.id, Origin::Coordinator, Acks::All);
         result.map_err(|error| match error {
-            Refused::NotEnoughReplicas { .. } => Unavailable::TooFewReplicas,
-            Refused::Append(_)
-            | Refused::Missing(_)
-            | Refused::StorageLimit { .. }
-            | Refused::Unverified(_)
-            | Refused::Unvalidated(_)
-            | Refused::Copy => Unavailable::NotCoordinator,
+            AppendRejection::NotEnoughReplicas { .. } => Unavailable::TooFewReplicas,
+            AppendRejection::Append(_)
+            | AppendRejection::Unavailable(_)
+            | AppendRejection::StorageLimit { .. }
+            | AppendRejection::Unverified(_)
+            | AppendRejection::Unvalidated(_)
+            | AppendRejection::ReadOnlyCopy => Unavailable::NotCoordinator,
         })
     }
 
@@ -99,7 +99,7 @@ impl<S: CoordinatorShard> CoordinatorLog<S> for InternalPartition {
         let mut partition = partition.borrow_mut();
         let is_pending = partition.offsets().high_watermark < end;
         if is_pending {
-            partition.watch(View::Committed, wait, 0);
+            partition.watch(FetchIsolation::HighWatermark, wait, 0);
         }
         is_pending
     }
@@ -109,7 +109,7 @@ impl InternalPartition {
     /// A record that does not decode is logged and skipped: losing one is better than losing the coordinator.
     async fn replay_log<S: CoordinatorShard>(&self) -> Result<(S, Offset), String> {
         let Self { replicas, tiers, id } = self;
-        let partition = replicas.partition(*id).map_err(|missing| missing.to_string())?;
+        let partition = replicas.partition(*id).map_err(|error| error.to_string())?;
         let mut state =
             S::empty(&replicas.node.state().settings.broker, partition.borrow().log_config());
         let mut from = partition.borrow().offsets().start;
@@ -120,10 +120,10 @@ impl InternalPartition {
             .open_transactions()
             .map(|(first, id)| (id, first))
             .collect();
-        let reader = Reader::Loader { view: View::Replay, leader_epoch: -1 };
+        let reader = Reader::Loader { view: FetchIsolation::Replay, leader_epoch: -1 };
         let reader = LogReader { replicas, tiers, reader: &reader };
         // Reads from memory never yield, so the shard's other tasks would wait for the whole log.
-        let mut turns = Turns::after_each(1);
+        let mut yielder = PeriodicYield::every(1);
         loop {
             let end = partition.borrow().offsets().end;
             if from >= end {
@@ -141,7 +141,7 @@ impl InternalPartition {
             if from == first {
                 return Err(format!("offset {from} is in neither local nor remote storage"));
             }
-            turns.step().await;
+            yielder.step().await;
         }
     }
 }
@@ -150,7 +150,7 @@ impl InternalPartition {
 fn replay<S: CoordinatorShard>(
     state: &mut S,
     chunk: &[u8],
-    aborted: &Aborts,
+    aborted: &AbortedTransactions,
     open: &BTreeMap<i64, Offset>,
 ) -> Result<i64, String> {
     let mut next = 0;
@@ -158,7 +158,7 @@ fn replay<S: CoordinatorShard>(
         let batch = batch.map_err(|error| error.to_string())?;
         let header = batch.header();
         next = header.next_offset();
-        if header.is_control() || aborted.hold(header) {
+        if header.is_control() || aborted.contains(header) {
             continue;
         }
         let is_open = open.get(&header.producer_id).is_some_and(|first| *first < next);

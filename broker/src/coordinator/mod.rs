@@ -26,11 +26,11 @@ use self::runtime::ActionHandler;
 use self::state_machine::CoordinatorShard;
 use crate::errors::KafkaCode;
 use crate::ids::PartitionId;
-use crate::memory::Allowance;
+use crate::memory::MemoryBudget;
 use crate::metadata::State;
 use crate::replica_manager::ReplicaManager;
 use crate::router::Router;
-use crate::tier::Tiers;
+use crate::tier::TieredStorage;
 
 pub(crate) use self::group::{GroupCoordinator, SHARE_WRITE_TIMEOUT};
 pub(crate) use self::runtime::{CoordinatorRuntime, Term};
@@ -49,7 +49,7 @@ pub(crate) enum Unavailable {
     TooFewReplicas,
     /// What it decided was not stored in time. It may be yet.
     #[error("timed out writing the group's state")]
-    Slow,
+    TimedOut,
 }
 
 impl KafkaCode for Unavailable {
@@ -58,7 +58,7 @@ impl KafkaCode for Unavailable {
             Self::Loading => ErrorCode::CoordinatorLoadInProgress,
             Self::NotCoordinator => ErrorCode::NotCoordinator,
             // As in Kafka, and not REQUEST_TIMED_OUT: clients look for the coordinator again, and then ask it again.
-            Self::TooFewReplicas | Self::Slow => ErrorCode::CoordinatorNotAvailable,
+            Self::TooFewReplicas | Self::TimedOut => ErrorCode::CoordinatorNotAvailable,
         }
     }
 }
@@ -66,12 +66,12 @@ impl KafkaCode for Unavailable {
 /// The coordinators of one shard.
 pub(crate) struct Coordinator<S: CoordinatorShard> {
     replicas: Rc<ReplicaManager>,
-    tiers: Arc<Tiers>,
+    tiers: Arc<TieredStorage>,
     router: Router<Self>,
     /// The broker-wide memory budget of this kind of coordinator.
-    pub(crate) memory: Allowance,
+    pub(crate) memory: MemoryBudget,
     /// The broker-wide budget for [`CoordinatorShard::retained_bytes`].
-    retained_memory: Allowance,
+    retained_memory: MemoryBudget,
     on_action: ActionHandler<S>,
     runtimes: RefCell<BTreeMap<PartitionId, Rc<CoordinatorRuntime<S>>>>,
 }
@@ -80,9 +80,9 @@ impl<S: CoordinatorShard> Coordinator<S> {
     /// `on_action` must not call the coordinator synchronously.
     pub(crate) fn new(
         replicas: Rc<ReplicaManager>,
-        tiers: Arc<Tiers>,
+        tiers: Arc<TieredStorage>,
         router: Router<Self>,
-        memory: Allowance,
+        memory: MemoryBudget,
         on_action: impl Fn(Term, S::Action) + 'static,
     ) -> Self {
         Self {
@@ -90,7 +90,7 @@ impl<S: CoordinatorShard> Coordinator<S> {
             tiers,
             router,
             memory,
-            retained_memory: Allowance::new(0),
+            retained_memory: MemoryBudget::new(0),
             on_action: Rc::new(on_action),
             runtimes: RefCell::default(),
         }
@@ -120,7 +120,7 @@ impl<S: CoordinatorShard> Coordinator<S> {
         S::Request: Send,
         S::Reply: Send,
     {
-        committed(self.on_runtime(key, move |runtime| runtime.ask(request)).await?).await
+        committed(self.on_runtime(key, move |runtime| runtime.submit(request)).await?).await
     }
 
     /// Runs an operation that writes no records on the coordinator of `key`. It works even while the log rejects writes.
@@ -129,7 +129,7 @@ impl<S: CoordinatorShard> Coordinator<S> {
         key: &str,
         read: impl FnOnce(&mut S) -> R + Send + 'static,
     ) -> Result<R, Unavailable> {
-        self.on_runtime(key, move |runtime| runtime.look(read)).await
+        self.on_runtime(key, move |runtime| runtime.read(read)).await
     }
 
     /// The runtime of one partition of the internal topic, if this broker leads that; it starts to load
@@ -153,7 +153,7 @@ impl<S: CoordinatorShard> Coordinator<S> {
     }
 
     /// Starts or stops a partition's runtime after a leadership change.
-    pub(crate) fn follow_leadership(&self, id: PartitionId, is_leader: bool) {
+    pub(crate) fn on_leadership_change(&self, id: PartitionId, is_leader: bool) {
         if is_leader {
             let mut runtimes = self.runtimes.borrow_mut();
             runtimes.entry(id).or_insert_with(|| {
@@ -178,21 +178,21 @@ impl<S: CoordinatorShard> Coordinator<S> {
     /// Whether every runtime that was started has read its log, or cannot. One that is damaged is copied from another
     /// broker, which has to be served for that.
     pub(crate) fn is_loaded(&self) -> bool {
-        !self.runtimes.borrow().values().any(|runtime| runtime.is_beginning())
+        !self.runtimes.borrow().values().any(|runtime| runtime.is_first_load())
     }
 
     /// Whether this shard leads a partition of the internal topic that it cannot read.
     pub(crate) fn has_unreadable(&self) -> bool {
         let state = self.replicas.node.state();
         let Some(topic) = state.image.topic(S::TOPIC) else { return false };
-        let is_led_here = |id: &PartitionId| {
+        let is_local_leader = |id: &PartitionId| {
             id.topic == topic.id
                 && topic
                     .partition(id.index)
                     .is_some_and(|it| it.leader == Some(self.replicas.node.id))
         };
         self.runtimes.borrow().values().any(|runtime| runtime.is_unreadable())
-            || self.replicas.unreadable().iter().any(is_led_here)
+            || self.replicas.unreadable().iter().any(is_local_leader)
     }
 
     /// Reports deleted topics to every runtime.
@@ -218,15 +218,15 @@ impl<S: CoordinatorShard> Coordinator<S> {
     ///
     /// # Errors
     /// While one is being read.
-    pub(crate) fn look_at_all<R>(&self, look: impl Fn(&S) -> R) -> Result<Vec<R>, Unavailable> {
+    pub(crate) fn read_all<R>(&self, read: impl Fn(&S) -> R) -> Result<Vec<R>, Unavailable> {
         let all = self.all();
-        let seen = all.iter().map(|runtime| runtime.look(|state| look(state)));
-        seen.filter(|seen| !matches!(seen, Err(Unavailable::NotCoordinator))).collect()
+        let results = all.iter().map(|runtime| runtime.read(|state| read(state)));
+        results.filter(|results| !matches!(results, Err(Unavailable::NotCoordinator))).collect()
     }
 }
 
 /// The partition of `__consumer_offsets` that keeps a group; `None` while there is no such topic.
-pub(crate) fn partition_of(state: &State, group: &str) -> Option<PartitionId> {
+pub(crate) fn group_partition(state: &State, group: &str) -> Option<PartitionId> {
     partition_for(state, CONSUMER_OFFSETS, group)
 }
 
@@ -252,15 +252,15 @@ async fn committed<T>(
 }
 
 /// The answer, unless it takes longer than `limit`.
-pub(crate) async fn within<T>(
+pub(crate) async fn with_timeout<T>(
     clock: &dyn Clock,
-    limit: Duration,
-    answer: impl Future<Output = Result<T, Unavailable>>,
+    timeout: Duration,
+    result: impl Future<Output = Result<T, Unavailable>>,
 ) -> Result<T, Unavailable> {
     tokio::select! {
         biased;
-        answer = answer => answer,
-        () = clock.sleep(limit) => Err(Unavailable::Slow),
+        result = result => result,
+        () = clock.sleep(timeout) => Err(Unavailable::TimedOut),
     }
 }
 
@@ -271,21 +271,21 @@ mod tests {
 
     use world::real::RealClock;
 
-    use super::{Unavailable, java_hash, within};
+    use super::{Unavailable, java_hash, with_timeout};
 
     #[test]
-    fn an_answer_that_does_not_come_is_given_up() {
+    fn pending_result_times_out() {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         runtime.block_on(async {
-            let (clock, limit) = (RealClock::new(), Duration::from_millis(1));
+            let (clock, timeout) = (RealClock::new(), Duration::from_millis(1));
             let never = pending::<Result<(), _>>();
-            assert_eq!(within(&clock, limit, never).await, Err(Unavailable::Slow));
-            assert_eq!(within(&clock, Duration::ZERO, ready(Ok(7))).await, Ok(7));
+            assert_eq!(with_timeout(&clock, timeout, never).await, Err(Unavailable::TimedOut));
+            assert_eq!(with_timeout(&clock, Duration::ZERO, ready(Ok(7))).await, Ok(7));
         });
     }
 
     #[test]
-    fn groups_lie_where_kafka_puts_them() {
+    fn hash_matches_java_string_hash_code() {
         // "inventory-service".hashCode() and friends, printed by a JVM.
         assert_eq!(java_hash(""), 0);
         assert_eq!(java_hash("a"), 97);

@@ -24,11 +24,11 @@ use super::Unavailable;
 use super::log::CoordinatorLog;
 use super::state_machine::{CoordinatorShard, Effects};
 use crate::ids::PartitionId;
-use crate::memory::{Allowance, Held};
+use crate::memory::{MemoryBudget, Reservation};
 use crate::partition::{AppendOutcome, FetchWait};
 
 /// Pause before a log that could not be read or written is tried again.
-const RETRY_PAUSE: Duration = Duration::from_secs(1);
+const RETRY_BACKOFF: Duration = Duration::from_secs(1);
 const MEMORY_WARNING_INTERVAL: Duration = Duration::from_secs(600);
 /// How often an idle coordinator rereads its expiry interval.
 const SETTINGS_INTERVAL: Duration = Duration::from_secs(30);
@@ -55,49 +55,49 @@ impl Term {
 pub(crate) struct CoordinatorRuntime<S: CoordinatorShard> {
     id: PartitionId,
     log: Box<dyn CoordinatorLog<S>>,
-    memory: Allowance,
-    retained_memory: Allowance,
+    memory: MemoryBudget,
+    retained_memory: MemoryBudget,
     on_action: ActionHandler<S>,
     /// `None` while loading.
     active: RefCell<Option<Active<S>>>,
     load_state: Cell<LoadState>,
     /// Since when timers are paused because the log rejects writes.
-    refused_since: Cell<Option<Duration>>,
+    paused_since: Cell<Option<Duration>>,
     /// Deleted topics that the state machine has not processed yet.
     deleted: RefCell<Vec<(Arc<str>, TopicId)>>,
     closed: Cell<bool>,
     /// Wakes the timer task to recompute its deadline.
     wakeup: Notify,
-    releases_due: Notify,
+    replies_due: Notify,
 }
 
 /// The result of the last attempt to load the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum LoadState {
     /// Nobody has tried yet.
-    Unread,
-    Read,
+    NotLoaded,
+    Loaded,
     /// The last attempt has failed.
-    Unreadable,
+    Failed,
 }
 
 struct Active<S: CoordinatorShard> {
     state: S,
     /// The state's share of the memory budget.
-    held: Held,
-    retained: Held,
+    memory: Reservation,
+    retained: Reservation,
     /// When a full budget may be logged again.
     memory_warning_at: Duration,
     /// Keeps the [`Term`] current.
     alive: Rc<()>,
     next_token: u64,
     /// Requests that the state machine has not answered yet.
-    open: BTreeMap<Token, oneshot::Sender<CoordinatorResult<S::Reply>>>,
+    waiters: BTreeMap<Token, oneshot::Sender<CoordinatorResult<S::Reply>>>,
     /// Replies in the order of the steps, each behind the append that it rests on.
-    releases: VecDeque<Release>,
+    pending_replies: VecDeque<PendingReply>,
 }
 
-struct Release {
+struct PendingReply {
     committed: Option<oneshot::Receiver<AppendOutcome>>,
     send: Box<dyn FnOnce(CoordinatorResult<()>)>,
 }
@@ -105,8 +105,8 @@ struct Release {
 impl<S: CoordinatorShard> CoordinatorRuntime<S> {
     pub(super) fn start(
         log: Box<dyn CoordinatorLog<S>>,
-        memory: &Allowance,
-        retained_memory: &Allowance,
+        memory: &MemoryBudget,
+        retained_memory: &MemoryBudget,
         on_action: &ActionHandler<S>,
         id: PartitionId,
     ) -> Rc<Self> {
@@ -117,33 +117,33 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
             retained_memory: retained_memory.clone(),
             on_action: Rc::clone(on_action),
             active: RefCell::new(None),
-            load_state: Cell::new(LoadState::Unread),
-            refused_since: Cell::new(None),
+            load_state: Cell::new(LoadState::NotLoaded),
+            paused_since: Cell::new(None),
             deleted: RefCell::default(),
             closed: Cell::new(false),
             wakeup: Notify::new(),
-            releases_due: Notify::new(),
+            replies_due: Notify::new(),
         });
         // Partitions are opened by their first request, which must not be refused for that.
         if let Some(state) = runtime.log.empty_state() {
-            runtime.load_state.set(LoadState::Read);
+            runtime.load_state.set(LoadState::Loaded);
             runtime.activate(state);
         }
         spawn_local(Rc::clone(&runtime).run());
-        spawn_local(Rc::clone(&runtime).release());
+        spawn_local(Rc::clone(&runtime).send_replies());
         runtime
     }
 
     /// Whether it is about to read its log for the first time.
-    pub(super) fn is_beginning(&self) -> bool {
-        self.load_state.get() == LoadState::Unread
+    pub(super) fn is_first_load(&self) -> bool {
+        self.load_state.get() == LoadState::NotLoaded
     }
 
     /// Why it cannot be asked while it is not active.
     fn unavailable(&self) -> Unavailable {
         match self.load_state.get() {
-            LoadState::Unread | LoadState::Read => Unavailable::Loading,
-            LoadState::Unreadable => Unavailable::NotCoordinator,
+            LoadState::NotLoaded | LoadState::Loaded => Unavailable::Loading,
+            LoadState::Failed => Unavailable::NotCoordinator,
         }
     }
 
@@ -154,8 +154,8 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
 
     /// Pauses timers because a request was rejected for an unwritable log.
     pub(super) fn pause_timers(&self, now: Now) {
-        if self.refused_since.get().is_none() {
-            self.refused_since.set(Some(now.tick));
+        if self.paused_since.get().is_none() {
+            self.paused_since.set(Some(now.tick));
             // Wake the timer task so that it notices when this ends.
             self.wakeup.notify_one();
         }
@@ -163,13 +163,13 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
 
     /// Extends all timers by the length of the pause. Must precede the next step.
     fn resume_timers(&self, state: &mut S, now: Now) {
-        if let Some(since) = self.refused_since.take() {
+        if let Some(since) = self.paused_since.take() {
             state.on_resumed(now.tick.saturating_sub(since), now);
         }
     }
 
     /// Takes a request; the answer comes through the channel.
-    pub(crate) fn ask(
+    pub(crate) fn submit(
         &self,
         request: S::Request,
     ) -> CoordinatorResult<oneshot::Receiver<CoordinatorResult<S::Reply>>> {
@@ -189,13 +189,13 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
         self.resume_timers(&mut active.state, now);
         let token = Token(active.next_token);
         active.next_token += 1;
-        let (tell, told) = oneshot::channel();
-        active.open.insert(token, tell);
+        let (reply_tx, reply_rx) = oneshot::channel();
+        active.waiters.insert(token, reply_tx);
         self.warn_if_memory_is_low(active, now);
         active.state.on_retained_memory(self.retained_memory.used(), self.retained_memory.total());
         let effects = step(&mut active.state, token, now);
         self.execute(active, effects);
-        Ok(told)
+        Ok(reply_rx)
     }
 
     /// Applies a transaction marker to the state and appends it. Completes once it is committed.
@@ -218,37 +218,37 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
     }
 
     /// Runs an operation that writes no records and so needs no commit, such as a read or a heartbeat.
-    pub(crate) fn look<R>(&self, look: impl FnOnce(&mut S) -> R) -> CoordinatorResult<R> {
+    pub(crate) fn read<R>(&self, operation: impl FnOnce(&mut S) -> R) -> CoordinatorResult<R> {
         let mut active = self.active.borrow_mut();
         let active = active.as_mut().ok_or_else(|| self.unavailable())?;
-        let before = active.state.deadline();
+        let previous_deadline = active.state.deadline();
         active.state.on_metadata(&self.log.metadata());
-        let seen = look(&mut active.state);
-        if active.state.deadline() != before {
+        let result = operation(&mut active.state);
+        if active.state.deadline() != previous_deadline {
             self.wakeup.notify_one();
         }
-        Ok(seen)
+        Ok(result)
     }
 
     /// Completes at once if `is_stable` holds, and otherwise when all pending writes are committed.
-    pub(crate) fn settle(
+    pub(crate) fn wait_until_stable(
         &self,
         is_stable: impl FnOnce(&S) -> bool,
     ) -> CoordinatorResult<oneshot::Receiver<CoordinatorResult<()>>> {
         let mut active = self.active.borrow_mut();
         let active = active.as_mut().ok_or_else(|| self.unavailable())?;
-        let (tell, told) = oneshot::channel();
+        let (reply_tx, reply_rx) = oneshot::channel();
         let send: Box<dyn FnOnce(CoordinatorResult<()>)> =
             Box::new(move |committed: CoordinatorResult<()>| {
                 // The asker may have gone.
-                let _ = tell.send(committed);
+                let _ = reply_tx.send(committed);
             });
         if is_stable(&active.state) {
             send(Ok(()));
         } else {
             self.queue(active, None, send);
         }
-        Ok(told)
+        Ok(reply_rx)
     }
 
     /// Queues deleted topics until the log accepts writes.
@@ -259,9 +259,9 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
 
     pub(super) fn close(&self) {
         self.closed.set(true);
-        self.abandon();
+        self.unload();
         self.wakeup.notify_one();
-        self.releases_due.notify_one();
+        self.replies_due.notify_one();
     }
 
     fn warn_if_memory_is_low(&self, active: &mut Active<S>, now: Now) {
@@ -280,8 +280,8 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
 
     /// Appends the records as one batch, and queues the replies behind it.
     fn execute(&self, active: &mut Active<S>, effects: Effects<S>) {
-        active.held.keep(active.state.memory_bytes());
-        active.retained.keep(active.state.retained_bytes());
+        active.memory.resize(active.state.memory_bytes());
+        active.retained.resize(active.state.retained_bytes());
         let Effects { records, replies, mut actions, producer } = effects;
         actions.extend(active.state.take_actions());
         let committed = (!records.is_empty()).then(|| {
@@ -301,12 +301,12 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
             let on_action = Rc::clone(&self.on_action);
             let replies: Vec<_> = replies
                 .into_iter()
-                .filter_map(|(token, reply)| Some((active.open.remove(&token)?, reply)))
+                .filter_map(|(token, reply)| Some((active.waiters.remove(&token)?, reply)))
                 .collect();
             let send = Box::new(move |committed: CoordinatorResult<()>| {
-                for (tell, reply) in replies {
+                for (reply_tx, reply) in replies {
                     // The asker may have gone.
-                    let _ = tell.send(committed.map(|()| reply));
+                    let _ = reply_tx.send(committed.map(|()| reply));
                 }
                 if committed.is_ok() {
                     for action in actions {
@@ -326,30 +326,30 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
         committed: Option<oneshot::Receiver<AppendOutcome>>,
         send: Box<dyn FnOnce(CoordinatorResult<()>)>,
     ) {
-        if committed.is_none() && active.releases.is_empty() {
+        if committed.is_none() && active.pending_replies.is_empty() {
             send(Ok(()));
             return;
         }
-        active.releases.push_back(Release { committed, send });
-        self.releases_due.notify_one();
+        active.pending_replies.push_back(PendingReply { committed, send });
+        self.replies_due.notify_one();
     }
 
     /// Sends replies in order, each when what it rests on is committed.
-    async fn release(self: Rc<Self>) {
+    async fn send_replies(self: Rc<Self>) {
         while !self.closed.get() {
             let next = self
                 .active
                 .borrow_mut()
                 .as_mut()
-                .and_then(|active| Some(active.releases.front_mut()?.committed.take()));
+                .and_then(|active| Some(active.pending_replies.front_mut()?.committed.take()));
             let Some(committed) = next else {
-                self.releases_due.notified().await;
+                self.replies_due.notified().await;
                 continue;
             };
             let has_records = committed.is_some();
             let outcome = match committed {
                 None => Ok(()),
-                Some(told) => match told.await {
+                Some(reply_rx) => match reply_rx.await {
                     Ok(Ok(_)) => Ok(()),
                     Ok(Err(error)) => Err(error.to_string()),
                     Err(_) => Err("the partition is no longer on this broker".to_owned()),
@@ -357,20 +357,20 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
             };
             match outcome {
                 Ok(()) => {
-                    let release = self.active.borrow_mut().as_mut().and_then(|active| {
+                    let pending = self.active.borrow_mut().as_mut().and_then(|active| {
                         if has_records {
                             active.state.on_committed();
                         }
-                        active.releases.pop_front()
+                        active.pending_replies.pop_front()
                     });
-                    if let Some(release) = release {
-                        (release.send)(Ok(()));
+                    if let Some(pending) = pending {
+                        (pending.send)(Ok(()));
                     }
                 }
                 Err(error) => {
                     let partition = format!("{}-{}", S::TOPIC, self.id.index);
                     tracing::error!(%partition, error, "cannot write {} state", S::NOUN);
-                    self.abandon();
+                    self.unload();
                     self.wakeup.notify_one();
                 }
             }
@@ -378,13 +378,13 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
     }
 
     /// Drops the state and fails all pending requests.
-    fn abandon(&self) {
+    fn unload(&self) {
         let Some(active) = self.active.borrow_mut().take() else { return };
-        for release in active.releases {
-            (release.send)(Err(Unavailable::NotCoordinator));
+        for pending in active.pending_replies {
+            (pending.send)(Err(Unavailable::NotCoordinator));
         }
-        for tell in active.open.into_values() {
-            let _ = tell.send(Err(Unavailable::NotCoordinator));
+        for reply_tx in active.waiters.into_values() {
+            let _ = reply_tx.send(Err(Unavailable::NotCoordinator));
         }
     }
 
@@ -401,16 +401,16 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
                     tracing::error!(%partition, error, "cannot load {}s", S::NOUN);
                 }
             }
-            self.log.clock().sleep(RETRY_PAUSE).await;
+            self.log.clock().sleep(RETRY_BACKOFF).await;
         }
     }
 
     /// Replays the log and starts serving.
     async fn load(self: &Rc<Self>) -> Result<(), String> {
         let loaded = self.log.replay().await;
-        self.load_state.set(if loaded.is_ok() { LoadState::Read } else { LoadState::Unreadable });
+        self.load_state.set(if loaded.is_ok() { LoadState::Loaded } else { LoadState::Failed });
         let (state, end) = loaded?;
-        self.until_committed(end).await;
+        self.wait_until_committed(end).await;
         self.activate(state);
         Ok(())
     }
@@ -420,28 +420,28 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
         let effects = state.on_loaded(self.log.now());
         let mut active = Active {
             state,
-            held: self.memory.hold(0),
-            retained: self.retained_memory.hold(0),
+            memory: self.memory.reserve(0),
+            retained: self.retained_memory.reserve(0),
             memory_warning_at: Duration::ZERO,
             alive: Rc::new(()),
             next_token: 0,
-            open: BTreeMap::new(),
-            releases: VecDeque::new(),
+            waiters: BTreeMap::new(),
+            pending_replies: VecDeque::new(),
         };
         self.execute(&mut active, effects);
         if !self.closed.get() {
             *self.active.borrow_mut() = Some(active);
-            self.releases_due.notify_one();
+            self.replies_due.notify_one();
         }
     }
 
     /// Whether the last attempt to read the log failed.
     pub(super) fn is_unreadable(&self) -> bool {
-        self.load_state.get() == LoadState::Unreadable
+        self.load_state.get() == LoadState::Failed
     }
 
     /// Waits for the high watermark, because replayed records may be lost until they are committed.
-    async fn until_committed(&self, end: Offset) {
+    async fn wait_until_committed(&self, end: Offset) {
         while !self.closed.get() {
             let wait = FetchWait::new(1);
             if !self.log.watch_commit(end, &wait) {
@@ -475,11 +475,11 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
             }
             let now = self.log.now();
             let is_due = now.tick >= wake_at || !self.deleted.borrow().is_empty();
-            if !is_due && self.refused_since.get().is_none() {
+            if !is_due && self.paused_since.get().is_none() {
                 continue;
             }
             if self.check_log().is_err() {
-                clock.sleep(RETRY_PAUSE).await;
+                clock.sleep(RETRY_BACKOFF).await;
                 self.wakeup.notify_one();
                 continue;
             }
@@ -490,9 +490,9 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
             let deleted = self.deleted.take();
             let mut more = !deleted.is_empty();
             while more {
-                let (effects, rest) = active.state.on_topics_deleted(&deleted);
+                let (effects, has_more) = active.state.on_topics_deleted(&deleted);
                 self.execute(active, effects);
-                more = rest;
+                more = has_more;
             }
             if active.state.deadline().is_some_and(|deadline| deadline <= now.tick) {
                 let effects = active.state.on_tick(now);

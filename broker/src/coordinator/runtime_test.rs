@@ -12,7 +12,7 @@ use world::simulated::{Simulation, SimulationOptions};
 
 use super::*;
 use crate::metadata::State;
-use crate::partition::{Appended, Missing, Refused};
+use crate::partition::{AppendRejection, AppendResult, PartitionUnavailable};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -135,12 +135,12 @@ impl MemoryLog {
         let (records, sender) = self.appends.borrow_mut().pop_front().expect("a pending append");
         let base_offset = self.end.replace(self.end.get() + records);
         self.high_watermark.set(self.end.get());
-        let _ = sender.send(Ok(Appended { base_offset, append_time_ms: -1, log_start: 0 }));
+        let _ = sender.send(Ok(AppendResult { base_offset, append_time_ms: -1, log_start: 0 }));
     }
 
     fn fail_appends(&self) {
         for (_, sender) in self.appends.take() {
-            let _ = sender.send(Err(Refused::Missing(Missing::NotLeader)));
+            let _ = sender.send(Err(AppendRejection::Unavailable(PartitionUnavailable::NotLeader)));
         }
     }
 }
@@ -184,22 +184,22 @@ impl CoordinatorLog<Counter> for Rc<MemoryLog> {
 
 struct Fixture {
     runtime: Rc<CoordinatorRuntime<Counter>>,
-    log: Rc<MemoryLog>,
-    memory: Allowance,
+    load_state: Rc<MemoryLog>,
+    memory: MemoryBudget,
     actions: Rc<RefCell<Vec<(Term, i64)>>>,
 }
 
 impl Fixture {
     fn send(&self, request: Request) -> oneshot::Receiver<CoordinatorResult<i64>> {
-        self.runtime.ask(request).unwrap()
+        self.runtime.submit(request).unwrap()
     }
 
     fn count(&self) -> CoordinatorResult<i64> {
-        self.runtime.look(|counter| counter.count)
+        self.runtime.read(|counter| counter.count)
     }
 
     async fn sleep(&self, time: Duration) {
-        self.log.clock.sleep(time).await;
+        self.load_state.clock.sleep(time).await;
     }
 
     async fn run_tasks(&self) {
@@ -221,7 +221,7 @@ fn with_runtime(end: Offset, test: impl AsyncFnOnce(&Fixture)) {
             is_writable: Cell::new(true),
             is_readable: Cell::new(true),
         });
-        let (memory, actions) = (Allowance::new(1000), Rc::new(RefCell::new(Vec::new())));
+        let (memory, actions) = (MemoryBudget::new(1000), Rc::new(RefCell::new(Vec::new())));
         let started = Rc::clone(&actions);
         let on_action: ActionHandler<Counter> =
             Rc::new(move |term, count| started.borrow_mut().push((term, count)));
@@ -229,11 +229,11 @@ fn with_runtime(end: Offset, test: impl AsyncFnOnce(&Fixture)) {
         let runtime = CoordinatorRuntime::start(
             Box::new(Rc::clone(&log)),
             &memory,
-            &Allowance::new(0),
+            &MemoryBudget::new(0),
             &on_action,
             id,
         );
-        test(&Fixture { runtime, log, memory, actions }).await;
+        test(&Fixture { runtime, load_state: log, memory, actions }).await;
     });
 }
 
@@ -249,7 +249,7 @@ fn replies_and_actions_wait_for_all_earlier_writes() {
             (Err(TryRecvError::Empty), Err(TryRecvError::Empty))
         );
         assert!(it.actions.borrow().is_empty());
-        it.log.commit_next();
+        it.load_state.commit_next();
         it.run_tasks().await;
         assert_eq!((first.try_recv(), read.try_recv()), (Ok(Ok(1)), Ok(Ok(1))));
         assert_eq!((second.try_recv(), it.actions.borrow().len()), (Err(TryRecvError::Empty), 1));
@@ -260,17 +260,17 @@ fn replies_and_actions_wait_for_all_earlier_writes() {
 fn failed_write_fails_all_requests_and_reloads_the_state() {
     with_runtime(0, async |it| {
         let committed = it.send(Request::Increment);
-        it.log.commit_next();
+        it.load_state.commit_next();
         assert_eq!(committed.await, Ok(Ok(1)));
         let pending = [Request::Increment, Request::Get, Request::WaitFor(60 * SECOND)]
             .map(|request| it.send(request));
         assert_eq!(it.memory.used(), 20);
-        it.log.fail_appends();
+        it.load_state.fail_appends();
         for reply in pending {
             assert_eq!(reply.await, Ok(Err(Unavailable::NotCoordinator)));
         }
         assert_eq!(it.count(), Err(Unavailable::Loading));
-        it.sleep(2 * RETRY_PAUSE).await;
+        it.sleep(2 * RETRY_BACKOFF).await;
         assert_eq!((it.count(), it.memory.used()), (Ok(1), 10));
         let actions = it.actions.borrow();
         assert!(matches!(&actions[..], [(term, 1)] if !term.is_current()));
@@ -282,8 +282,8 @@ fn replayed_state_is_not_served_until_it_is_committed() {
     with_runtime(3, async |it| {
         it.sleep(60 * SECOND).await;
         assert_eq!(it.count(), Err(Unavailable::Loading));
-        it.log.high_watermark.set(3);
-        it.log.commit_wait.take().unwrap().wake();
+        it.load_state.high_watermark.set(3);
+        it.load_state.commit_wait.take().unwrap().wake();
         it.run_tasks().await;
         assert_eq!(it.count(), Ok(3));
     });
@@ -292,14 +292,14 @@ fn replayed_state_is_not_served_until_it_is_committed() {
 #[test]
 fn unreadable_log_redirects_clients_and_is_retried() {
     with_runtime(3, async |it| {
-        it.log.is_readable.set(false);
-        it.log.high_watermark.set(3);
-        assert!(it.runtime.is_beginning());
+        it.load_state.is_readable.set(false);
+        it.load_state.high_watermark.set(3);
+        assert!(it.runtime.is_first_load());
         it.run_tasks().await;
         assert_eq!(it.count(), Err(Unavailable::NotCoordinator));
-        assert!(it.runtime.is_unreadable() && !it.runtime.is_beginning());
-        it.log.is_readable.set(true);
-        it.sleep(2 * RETRY_PAUSE).await;
+        assert!(it.runtime.is_unreadable() && !it.runtime.is_first_load());
+        it.load_state.is_readable.set(true);
+        it.sleep(2 * RETRY_BACKOFF).await;
         assert_eq!(it.count(), Ok(3));
     });
 }
@@ -308,14 +308,14 @@ fn unreadable_log_redirects_clients_and_is_retried() {
 fn unwritable_log_rejects_requests_serves_reads_and_pauses_timers() {
     with_runtime(0, async |it| {
         let mut parked = it.send(Request::WaitFor(10 * SECOND));
-        it.log.is_writable.set(false);
-        assert_eq!(it.runtime.ask(Request::Increment).err(), Some(Unavailable::TooFewReplicas));
+        it.load_state.is_writable.set(false);
+        assert_eq!(it.runtime.submit(Request::Increment).err(), Some(Unavailable::TooFewReplicas));
         it.runtime.topics_deleted(&[("orders".into(), TopicId::ZERO)]);
         it.sleep(60 * SECOND).await;
-        assert_eq!(it.runtime.look(|it| (it.count, it.deleted_topics)), Ok((0, 0)));
-        it.log.is_writable.set(true);
+        assert_eq!(it.runtime.read(|it| (it.count, it.deleted_topics)), Ok((0, 0)));
+        it.load_state.is_writable.set(true);
         it.sleep(8 * SECOND).await;
-        assert_eq!(it.runtime.look(|it| it.deleted_topics), Ok(1));
+        assert_eq!(it.runtime.read(|it| it.deleted_topics), Ok(1));
         assert_eq!(parked.try_recv(), Err(TryRecvError::Empty));
         it.sleep(4 * SECOND).await;
         assert_eq!(parked.try_recv(), Ok(Ok(0)));
@@ -328,8 +328,8 @@ fn closing_fails_pending_requests_and_frees_the_memory() {
         let pending = it.send(Request::Increment);
         it.runtime.close();
         assert_eq!(pending.await, Ok(Err(Unavailable::NotCoordinator)));
-        it.log.commit_next();
-        it.sleep(2 * RETRY_PAUSE).await;
+        it.load_state.commit_next();
+        it.sleep(2 * RETRY_BACKOFF).await;
         assert!(it.count().is_err() && it.actions.borrow().is_empty());
         assert_eq!(it.memory.used(), 0);
     });

@@ -47,7 +47,7 @@ impl CoordinatorShard for Transactions {
     }
 
     fn on_loaded(&mut self, now: Now) -> Effects<Self> {
-        self.loaded(now).into()
+        self.finish_loading(now).into()
     }
 
     fn on_request(&mut self, token: Token, request: Request, now: Now) -> Effects<Self> {

@@ -15,7 +15,7 @@ use collectors::{Chapter, Program};
 use crate::api::Apis;
 use crate::controller::ActiveController;
 use crate::log_manager::LogManager;
-use crate::memory::{Allowance, Governor};
+use crate::memory::{MemoryBudget, MemoryPool};
 use crate::metrics::Metrics;
 use crate::net::ConnectionQuotas;
 use crate::node::Node;
@@ -24,10 +24,10 @@ use crate::registry::Registry;
 use crate::replica_manager::Throttles;
 use crate::router::Router;
 use crate::shard::Shard;
-use crate::tier::Tiers;
+use crate::tier::TieredStorage;
 
-pub(crate) use self::group_lag::{Groups, follow_groups};
-pub(crate) use self::scrape::tell;
+pub(crate) use self::group_lag::{GroupLagCache, run_lag_monitor};
+pub(crate) use self::scrape::serve_scrapes;
 
 /// The components that a scrape reads.
 pub(crate) struct Exporter {
@@ -36,25 +36,25 @@ pub(crate) struct Exporter {
     pub(crate) apis: Arc<Apis>,
     pub(crate) controller: Arc<ActiveController>,
     pub(crate) logs: Arc<LogManager>,
-    pub(crate) tiers: Arc<Tiers>,
+    pub(crate) tiers: Arc<TieredStorage>,
     pub(crate) throttles: Arc<Throttles>,
     pub(crate) connections: Arc<ConnectionQuotas>,
     pub(crate) readiness: Arc<Readiness>,
     pub(crate) shards: Router<Shard>,
-    pub(crate) governor: Governor,
-    pub(crate) fetch_memory: Allowance,
-    pub(crate) group_memory: Allowance,
-    pub(crate) offset_memory: Allowance,
-    pub(crate) transaction_memory: Allowance,
+    pub(crate) request_memory: MemoryPool,
+    pub(crate) fetch_memory: MemoryBudget,
+    pub(crate) group_memory: MemoryBudget,
+    pub(crate) offset_memory: MemoryBudget,
+    pub(crate) transaction_memory: MemoryBudget,
     pub(crate) registry: Option<Arc<Registry>>,
-    pub(crate) groups: Groups,
+    pub(crate) group_lag: GroupLagCache,
 }
 
 /// All that a broker tells at `/metrics`, for the reference.
 pub fn metrics() -> Program {
     Program {
         name: "Broker",
-        about: rows::ABOUT,
+        description: rows::ABOUT,
         chapters: rows::SECTIONS.iter().map(Chapter::from).collect(),
     }
 }

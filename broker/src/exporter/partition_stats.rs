@@ -11,13 +11,13 @@ use crate::replica_manager::ReplicaManager;
 #[derive(Debug, Default)]
 pub(super) struct PartitionStats {
     /// By the index of their topic in the counters.
-    pub(super) topics: BTreeMap<usize, Logs>,
+    pub(super) topics: BTreeMap<usize, LogTotals>,
     /// How many records the follower lacks that is furthest behind.
     pub(super) replica_lag: i64,
     /// Logs that could not be opened.
     pub(super) offline_logs: Vec<TopicPartition>,
     /// Logs in which a read found a corrupt batch.
-    pub(super) damaged_logs: Vec<TopicPartition>,
+    pub(super) corrupt_logs: Vec<TopicPartition>,
     /// What is yet to be copied to the bucket.
     pub(super) backlog: UploadBacklog,
     pub(super) transactions: Vec<OpenTransaction>,
@@ -33,7 +33,7 @@ pub(super) struct OpenTransaction {
 
 /// The logs of a topic's partitions.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Logs {
+pub(super) struct LogTotals {
     pub(super) bytes: u64,
     pub(super) segments: usize,
     pub(super) start: Offset,
@@ -42,23 +42,23 @@ pub(super) struct Logs {
 
 impl PartitionStats {
     /// Looks at all that is open.
-    pub(super) fn of(replicas: &ReplicaManager) -> Self {
-        let mut survey = Self { offline_logs: replicas.offline_logs(), ..Self::default() };
+    pub(super) fn collect(replicas: &ReplicaManager) -> Self {
+        let mut stats = Self { offline_logs: replicas.offline_logs(), ..Self::default() };
         let now = replicas.now();
         for partition in replicas.open_partitions() {
-            survey.look(&partition.borrow(), now);
+            stats.add_partition(&partition.borrow(), now);
         }
-        survey
+        stats
     }
 
-    fn look(&mut self, partition: &Partition, now: Now) {
+    fn add_partition(&mut self, partition: &Partition, now: Now) {
         if partition.has_corrupt_batch() {
-            self.damaged_logs.push(partition.name().clone());
+            self.corrupt_logs.push(partition.name().clone());
         }
         let Some(stats) = partition.leader_stats() else { return };
         let (offsets, producers) = (partition.offsets(), partition.producers());
         self.replica_lag = self.replica_lag.max(stats.replica_lag);
-        let logs = Logs {
+        let logs = LogTotals {
             bytes: stats.bytes,
             segments: stats.segments,
             start: offsets.start,
@@ -68,7 +68,8 @@ impl PartitionStats {
         if let Some((_, producer_id)) = producers.open_transactions().next()
             && let Some(producer) = producers.get(producer_id)
         {
-            let (partition, idle_ms) = (partition.name().clone(), now.wall_ms - producer.seen_ms);
+            let (partition, idle_ms) =
+                (partition.name().clone(), now.wall_ms - producer.last_seen_ms);
             self.transactions.push(OpenTransaction { partition, producer_id, idle_ms });
         }
         self.backlog.add(partition.upload_backlog(now).unwrap_or_default());
@@ -81,13 +82,13 @@ impl PartitionStats {
         }
         self.replica_lag = self.replica_lag.max(other.replica_lag);
         self.offline_logs.extend(other.offline_logs);
-        self.damaged_logs.extend(other.damaged_logs);
+        self.corrupt_logs.extend(other.corrupt_logs);
         self.backlog.add(other.backlog);
         self.transactions.extend(other.transactions);
     }
 }
 
-impl Logs {
+impl LogTotals {
     fn add(&mut self, other: Self) {
         self.bytes += other.bytes;
         self.segments += other.segments;

@@ -7,11 +7,11 @@ use engine::Now;
 use engine::metadata::PartitionHealth;
 use tokio::sync::{mpsc, oneshot};
 use world::disk::Space;
-use world::tasks::{Pool, Usage, blocking};
+use world::tasks::{Pool, ResourceUsage, blocking};
 
 use super::Exporter;
 use super::group_lag::GroupLag;
-use super::partition_stats::{Logs, PartitionStats};
+use super::partition_stats::{LogTotals, PartitionStats};
 use super::rows::SECTIONS;
 use crate::metadata::State;
 use crate::metrics::{Metrics, OTHERS};
@@ -29,53 +29,53 @@ pub(super) struct Scrape {
     pub(super) health: PartitionHealth,
     pub(super) quorum: Option<Progress>,
     pub(super) logs: PartitionStats,
-    pub(super) topics: Vec<Topic>,
+    pub(super) topics: Vec<TopicStats>,
     pub(super) share: BTreeMap<Arc<str>, ShareStats>,
     pub(super) groups: Option<Arc<GroupLag>>,
     pub(super) space: Option<Space>,
-    pub(super) usage: Option<Usage>,
+    pub(super) usage: Option<ResourceUsage>,
 }
 
 /// A topic, or all that have no labels of their own.
-pub(super) struct Topic {
+pub(super) struct TopicStats {
     pub(super) name: Arc<str>,
     pub(super) received_bytes: u64,
     pub(super) received_records: u64,
     pub(super) sent_bytes: u64,
     pub(super) sent_records: u64,
     /// Of what is led here.
-    pub(super) logs: Logs,
+    pub(super) logs: LogTotals,
 }
 
 /// Says what `/metrics` is to say to each who asks, one after the other: there is memory for one page at a time.
-pub(crate) async fn tell(
+pub(crate) async fn serve_scrapes(
     exporter: Arc<Exporter>,
-    mut askers: mpsc::Receiver<oneshot::Sender<String>>,
+    mut requests: mpsc::Receiver<oneshot::Sender<String>>,
 ) {
-    while let Some(asker) = askers.recv().await {
-        let seen = Scrape::gather(&exporter).await;
+    while let Some(reply_tx) = requests.recv().await {
+        let scrape = Scrape::collect(&exporter).await;
         // Who asked may have left.
-        let _ = asker.send(collectors::page(SECTIONS, &seen));
+        let _ = reply_tx.send(collectors::encode(SECTIONS, &scrape));
     }
 }
 
 impl Scrape {
-    async fn gather(exporter: &Arc<Exporter>) -> Self {
+    async fn collect(exporter: &Arc<Exporter>) -> Self {
         let mut logs = PartitionStats::default();
         for index in 0..exporter.shards.len() {
             // A shard that has ended has no partitions.
-            let here = exporter
+            let shard_stats = exporter
                 .shards
                 .shard(index)
-                .call(|shard| PartitionStats::of(&shard.replicas))
+                .call(|shard| PartitionStats::collect(&shard.replicas))
                 .await;
-            logs.add(here.unwrap_or_default());
+            logs.add(shard_stats.unwrap_or_default());
         }
         let (disk, tasks) =
             (Arc::clone(&exporter.node.world.disk), Arc::clone(&exporter.node.world.tasks));
         let log_dir = exporter.logs.log_dir.path().to_owned();
-        let look = move || (disk.space(&log_dir).ok(), tasks.usage());
-        let (space, usage) = blocking(&*exporter.node.world.tasks, Pool::Read, look).await;
+        let read_usage = move || (disk.space(&log_dir).ok(), tasks.usage());
+        let (space, usage) = blocking(&*exporter.node.world.tasks, Pool::Read, read_usage).await;
         let share = share_groups(exporter).await;
         let quorum = exporter.controller.quorum.progress().await;
         let (state, now) = (exporter.node.state(), exporter.node.now());
@@ -84,13 +84,13 @@ impl Scrape {
         Self {
             now,
             is_ready: exporter.readiness.is_ready().is_ok(),
-            is_controller: exporter.node.leadership().is_me,
+            is_controller: exporter.node.leadership().is_active,
             health,
             quorum,
             share,
             topics: topics(&exporter.metrics, &logs),
             logs,
-            groups: exporter.groups.look(now.tick),
+            groups: exporter.group_lag.on_scrape(now.tick),
             space,
             usage,
             exporter: Arc::clone(exporter),
@@ -99,21 +99,21 @@ impl Scrape {
     }
 }
 
-fn topics(metrics: &Metrics, logs: &PartitionStats) -> Vec<Topic> {
-    let topics = metrics.topics.all().into_iter().map(|(name, place)| Topic {
+fn topics(metrics: &Metrics, logs: &PartitionStats) -> Vec<TopicStats> {
+    let topics = metrics.topics.all().into_iter().map(|(name, slot)| TopicStats {
         name,
-        received_bytes: metrics.sum(|shard| shard.topic(place).received_bytes.get()),
-        received_records: metrics.sum(|shard| shard.topic(place).received_records.get()),
-        sent_bytes: metrics.sum(|shard| shard.topic(place).sent_bytes.get()),
-        sent_records: metrics.sum(|shard| shard.topic(place).sent_records.get()),
-        logs: logs.topics.get(&place).copied().unwrap_or_default(),
+        received_bytes: metrics.sum(|shard| shard.topic(slot).received_bytes.get()),
+        received_records: metrics.sum(|shard| shard.topic(slot).received_records.get()),
+        sent_bytes: metrics.sum(|shard| shard.topic(slot).sent_bytes.get()),
+        sent_records: metrics.sum(|shard| shard.topic(slot).sent_records.get()),
+        logs: logs.topics.get(&slot).copied().unwrap_or_default(),
     });
-    let is_there = |topic: &Topic| {
+    let should_report = |topic: &TopicStats| {
         *topic.name != *OTHERS
             || topic.received_bytes + topic.sent_bytes > 0
             || topic.logs.segments > 0
     };
-    topics.filter(is_there).collect()
+    topics.filter(should_report).collect()
 }
 
 /// The share partitions of all shards by group, with at most `klamm.metrics.groups.max` labels.

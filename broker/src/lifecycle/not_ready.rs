@@ -8,8 +8,8 @@ pub(crate) struct NotReadyReason(Arc<Mutex<Option<String>>>);
 
 impl NotReadyReason {
     /// Sets the reason.
-    pub(crate) fn tell(&self, why: String) {
-        *self.lock() = Some(why);
+    pub(crate) fn set(&self, reason: String) {
+        *self.lock() = Some(reason);
     }
 
     /// Clears the reason.
@@ -18,7 +18,7 @@ impl NotReadyReason {
     }
 
     /// The current reason.
-    pub(crate) fn why(&self) -> Option<String> {
+    pub(crate) fn get(&self) -> Option<String> {
         self.lock().clone()
     }
 

@@ -12,27 +12,29 @@ use storage::ReadError;
 pub(crate) const REPAIR_HINT: &str = "if no other replica has the records, stop the broker and run \
     `klamm repair log` on the partition's directory";
 /// Places that are remembered; more are not told.
-const PLACES_MAX: usize = 1000;
+const POSITIONS_MAX: usize = 1000;
 
 /// What reads have met.
 #[derive(Default)]
 pub(crate) struct CorruptReads {
-    places: Mutex<BTreeSet<(PathBuf, u64)>>,
+    positions: Mutex<BTreeSet<(PathBuf, u64)>>,
     reads: AtomicU64,
 }
 
 impl CorruptReads {
     /// Takes note of a read that failed; says whether somebody should hear of it.
-    pub(crate) fn is_news(&self, error: &ReadError) -> bool {
+    pub(crate) fn record(&self, error: &ReadError) -> bool {
         match error {
             ReadError::Corrupt { path, position, .. } => {
                 self.reads.fetch_add(1, Ordering::Relaxed);
-                let mut places = self.places.lock().expect("no panic while it is held");
-                places.len() < PLACES_MAX && places.insert((path.clone(), *position))
+                let mut positions = self.positions.lock().expect("no panic while it is held");
+                positions.len() < POSITIONS_MAX && positions.insert((path.clone(), *position))
             }
             ReadError::Io { .. } => true,
             // The asker's mistake, or a matter of trying again.
-            ReadError::OutOfRange { .. } | ReadError::Gone(_) | ReadError::WouldBlock => false,
+            ReadError::OutOfRange { .. } | ReadError::SegmentChanged(_) | ReadError::WouldBlock => {
+                false
+            }
         }
     }
 
@@ -47,22 +49,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_damaged_batch_is_news_once_and_counted_always() {
-        let damage = CorruptReads::default();
+    fn corrupt_batch_is_logged_once_and_always_counted() {
+        let corrupt_reads = CorruptReads::default();
         let corrupt = |position| ReadError::Corrupt {
             path: "orders-0/0.log".into(),
             position,
             problem: "checksum".to_owned(),
         };
-        assert!(damage.is_news(&corrupt(7)));
-        assert!(!damage.is_news(&corrupt(7)));
-        assert!(damage.is_news(&corrupt(8)));
-        assert!(!damage.is_news(&ReadError::WouldBlock));
-        assert_eq!(damage.reads(), 3);
+        assert!(corrupt_reads.record(&corrupt(7)));
+        assert!(!corrupt_reads.record(&corrupt(7)));
+        assert!(corrupt_reads.record(&corrupt(8)));
+        assert!(!corrupt_reads.record(&ReadError::WouldBlock));
+        assert_eq!(corrupt_reads.reads(), 3);
         for position in 0..5000 {
-            damage.is_news(&corrupt(position));
+            corrupt_reads.record(&corrupt(position));
         }
-        assert_eq!(damage.reads(), 5003);
-        assert_eq!(damage.places.lock().unwrap().len(), PLACES_MAX);
+        assert_eq!(corrupt_reads.reads(), 5003);
+        assert_eq!(corrupt_reads.positions.lock().unwrap().len(), POSITIONS_MAX);
     }
 }

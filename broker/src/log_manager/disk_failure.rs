@@ -14,43 +14,43 @@ pub(crate) struct DiskFailure {
 
 #[derive(Default)]
 struct Inner {
-    first: OnceLock<String>,
-    may_have_lost: AtomicBool,
-    told: Notify,
+    first_error: OnceLock<String>,
+    may_have_lost_writes: AtomicBool,
+    failed: Notify,
 }
 
 impl DiskFailure {
     /// The disk has failed. The first failure is the one to tell.
-    pub(crate) fn tell(&self, why: &(impl ToString + ?Sized)) {
-        self.inner.may_have_lost.store(true, Ordering::Relaxed);
-        self.tell_of_full(why);
+    pub(crate) fn report(&self, error: &(impl ToString + ?Sized)) {
+        self.inner.may_have_lost_writes.store(true, Ordering::Relaxed);
+        self.report_full(error);
     }
 
     /// There is no room for what has to be written before anything else can be. What was written is there.
-    pub(crate) fn tell_of_full(&self, why: &(impl ToString + ?Sized)) {
+    pub(crate) fn report_full(&self, error: &(impl ToString + ?Sized)) {
         // A later one follows from the first.
-        let _ = self.inner.first.set(why.to_string());
-        self.inner.told.notify_waiters();
+        let _ = self.inner.first_error.set(error.to_string());
+        self.inner.failed.notify_waiters();
     }
 
     /// Why, if it has.
-    pub(crate) fn why(&self) -> Option<&str> {
-        self.inner.first.get().map(String::as_str)
+    pub(crate) fn reason(&self) -> Option<&str> {
+        self.inner.first_error.get().map(String::as_str)
     }
 
     /// Whether what was written may be gone, though the machine stays up.
-    pub(crate) fn may_have_lost(&self) -> bool {
-        self.inner.may_have_lost.load(Ordering::Relaxed)
+    pub(crate) fn may_have_lost_writes(&self) -> bool {
+        self.inner.may_have_lost_writes.load(Ordering::Relaxed)
     }
 
     /// Completes when it has.
     pub(crate) async fn wait(&self) -> String {
         loop {
-            let told = self.inner.told.notified();
-            if let Some(why) = self.why() {
-                return why.to_owned();
+            let notified = self.inner.failed.notified();
+            if let Some(error) = self.reason() {
+                return error.to_owned();
             }
-            told.await;
+            notified.await;
         }
     }
 }

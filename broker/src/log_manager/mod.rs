@@ -33,7 +33,7 @@ pub(crate) struct LogManager {
     pub(crate) node: Arc<Node>,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) log_dir: storage::LogDir,
-    pub(crate) damage: CorruptReads,
+    pub(crate) corrupt_reads: CorruptReads,
     /// Offsets below the high watermark that followers have truncated.
     pub(crate) truncated_committed: Counter,
     /// Bytes that the background verification has read.
@@ -41,7 +41,7 @@ pub(crate) struct LogManager {
     pub(crate) storage: StorageUse,
     pub(crate) disk_failure: DiskFailure,
     /// Allows one compaction at a time.
-    pub(crate) cleaning: Semaphore,
+    pub(crate) cleaner_permit: Semaphore,
     /// The memory budget for compaction.
     cleaner_budget: usize,
     /// Bytes of recent records that each shard keeps in memory.
@@ -51,7 +51,7 @@ pub(crate) struct LogManager {
     pub(crate) appended_bytes: AtomicU64,
     /// The topic that owns each partition directory. A recreated topic may be on another shard, and must not write
     /// into a directory that is about to be deleted.
-    folders: Mutex<BTreeMap<TopicPartition, TopicId>>,
+    dir_owners: Mutex<BTreeMap<TopicPartition, TopicId>>,
     /// Whether the data directory is on a case-insensitive file system.
     pub(crate) ignores_case: bool,
 }
@@ -72,15 +72,15 @@ impl LogManager {
         Self {
             write_offload_min_bytes: usize::try_from(broker.write_offload_min_bytes).unwrap_or(0),
             appended_bytes: AtomicU64::new(0),
-            damage: CorruptReads::default(),
+            corrupt_reads: CorruptReads::default(),
             truncated_committed: Counter::default(),
             verified_bytes: Counter::default(),
             storage: StorageUse::default(),
             disk_failure: DiskFailure::default(),
-            cleaning: Semaphore::new(1),
+            cleaner_permit: Semaphore::new(1),
             cleaner_budget: cleaner_budget(broker, disk),
             tail_budget: tail_budget(broker, disk) / shard_count,
-            folders: Mutex::default(),
+            dir_owners: Mutex::default(),
             ignores_case: data_dir::ignores_case(disk, log_dir.path()),
             node,
             metrics,
@@ -90,27 +90,27 @@ impl LogManager {
 
     /// Prepares the directory for loading: moves stray partitions aside and drops their checkpoints.
     pub(crate) async fn prepare(&self, state: &State) -> Result<(), OpenError> {
-        let kept = strays::sort(self, &state.image).await;
-        self.log_dir.limit_producers(producer_budget(
+        let checkpoints = strays::move_strays_aside(self, &state.image).await;
+        self.log_dir.limit_producer_memory(producer_budget(
             &self.node.state().settings.broker,
             &*self.node.world.disk,
         ));
         let log_dir = self.log_dir.clone();
         // A recreated log must not inherit the old start offset, which may be above all of its records.
-        let write = move || log_dir.write_checkpoints(&kept);
-        let written = blocking(&*self.node.world.tasks, Pool::Flush, write).await;
-        written.map_err(|source| OpenError::Io { path: self.log_dir.path().to_owned(), source })?;
+        let write = move || log_dir.write_checkpoints(&checkpoints);
+        let result = blocking(&*self.node.world.tasks, Pool::Flush, write).await;
+        result.map_err(|source| OpenError::Io { path: self.log_dir.path().to_owned(), source })?;
         Ok(())
     }
 
     /// Takes the folder of a partition for a topic; `false` while another topic still holds it.
-    pub(crate) fn take_folder(&self, name: &TopicPartition, topic: TopicId) -> bool {
-        let mut folders = self.folders.lock().expect("no panic while it is held");
-        *folders.entry(self.folder_key(name)).or_insert(topic) == topic
+    pub(crate) fn claim_dir(&self, name: &TopicPartition, topic: TopicId) -> bool {
+        let mut owners = self.dir_owners.lock().expect("no panic while it is held");
+        *owners.entry(self.dir_key(name)).or_insert(topic) == topic
     }
 
     /// Equal for partitions that would share a directory.
-    fn folder_key(&self, name: &TopicPartition) -> TopicPartition {
+    fn dir_key(&self, name: &TopicPartition) -> TopicPartition {
         match self.ignores_case {
             true => TopicPartition::new(name.topic.to_ascii_lowercase(), name.partition),
             false => name.clone(),
@@ -118,51 +118,53 @@ impl LogManager {
     }
 
     /// Blocks a directory that is about to be deleted, even for a new replica of the same topic.
-    pub(crate) fn close_folder(&self, name: &TopicPartition) {
-        let mut folders = self.folders.lock().expect("no panic while it is held");
-        folders.insert(self.folder_key(name), Uuid::ZERO);
+    pub(crate) fn block_dir(&self, name: &TopicPartition) {
+        let mut owners = self.dir_owners.lock().expect("no panic while it is held");
+        owners.insert(self.dir_key(name), Uuid::ZERO);
     }
 
     /// Frees the name of a directory that was deleted or moved.
-    pub(crate) fn release_folder(&self, name: &TopicPartition) {
-        self.folders.lock().expect("no panic while it is held").remove(&self.folder_key(name));
+    pub(crate) fn release_dir(&self, name: &TopicPartition) {
+        self.dir_owners.lock().expect("no panic while it is held").remove(&self.dir_key(name));
     }
 
     /// Waits up to `wait_limit` for the directories of these topics to be deleted. A starting broker deletes none, so
     /// it does not wait.
-    pub(crate) async fn folders_released(&self, topics: &[TopicId], wait_limit: Duration) {
-        const STEP: Duration = Duration::from_millis(1);
+    pub(crate) async fn wait_for_dirs_released(&self, topics: &[TopicId], wait_limit: Duration) {
+        const POLL_INTERVAL: Duration = Duration::from_millis(1);
         let deadline = self.node.world.clock.tick().saturating_add(wait_limit);
-        let held = || {
-            let folders = self.folders.lock().expect("no panic while it is held");
-            folders.values().any(|topic| topics.contains(topic))
+        let is_claimed = || {
+            let owners = self.dir_owners.lock().expect("no panic while it is held");
+            owners.values().any(|topic| topics.contains(topic))
         };
-        while self.node.lifecycle.is_serving() && held() && self.node.world.clock.tick() < deadline
+        while self.node.lifecycle.is_serving()
+            && is_claimed()
+            && self.node.world.clock.tick() < deadline
         {
-            self.node.world.clock.sleep(STEP).await;
+            self.node.world.clock.sleep(POLL_INTERVAL).await;
         }
     }
 
     /// Reports a failed disk, or a full one where the caller cannot wait for space.
-    pub(crate) fn report_disk_error(&self, why: &impl ToString, is_full: bool) {
+    pub(crate) fn report_disk_error(&self, error: &impl ToString, is_full: bool) {
         if is_full {
-            self.disk_failure.tell_of_full(why);
+            self.disk_failure.report_full(error);
         } else {
-            self.disk_failure.tell(why);
+            self.disk_failure.report(error);
         }
     }
 
     /// Records for the next start that a failed disk may have lost writes.
-    pub(crate) fn distrust_disk(&self) {
-        if self.disk_failure.may_have_lost() {
-            previous_broker_epoch::forget(&*self.node.world.disk, self.log_dir.path());
-            self.log_dir.distrust();
+    pub(crate) fn mark_unclean_if_disk_failed(&self) {
+        if self.disk_failure.may_have_lost_writes() {
+            previous_broker_epoch::remove(&*self.node.world.disk, self.log_dir.path());
+            self.log_dir.clear_boot_id();
         }
     }
 
     /// The size limit of the cleaner's offset map.
     pub(crate) fn cleaner_bytes_max(&self) -> usize {
-        let wanted = self.node.state().settings.broker.cleaner_buffer_bytes;
-        usize::try_from(wanted).unwrap_or(0).min(self.cleaner_budget)
+        let configured = self.node.state().settings.broker.cleaner_buffer_bytes;
+        usize::try_from(configured).unwrap_or(0).min(self.cleaner_budget)
     }
 }

@@ -7,14 +7,14 @@ use std::sync::atomic::{AtomicU64, Ordering};
 pub(crate) struct StorageUse {
     used: AtomicU64,
     /// What was set aside, and is of no log any more.
-    aside: AtomicU64,
+    stray_bytes: AtomicU64,
     /// 0 is none.
     limit: AtomicU64,
 }
 
 impl StorageUse {
     /// The limit that holds from now on: a volume may grow under a broker.
-    pub(crate) fn limit_to(&self, bytes: i64) {
+    pub(crate) fn set_limit(&self, bytes: i64) {
         self.limit.store(u64::try_from(bytes).unwrap_or(0), Ordering::Relaxed);
     }
 
@@ -30,8 +30,8 @@ impl StorageUse {
     }
 
     /// So many bytes are in folders that were set aside.
-    pub(crate) fn count_aside(&self, bytes: u64) {
-        self.aside.store(bytes, Ordering::Relaxed);
+    pub(crate) fn set_stray_bytes(&self, bytes: u64) {
+        self.stray_bytes.store(bytes, Ordering::Relaxed);
     }
 
     pub(crate) fn is_full(&self) -> bool {
@@ -44,6 +44,6 @@ impl StorageUse {
     }
 
     pub(crate) fn used(&self) -> u64 {
-        self.used.load(Ordering::Relaxed) + self.aside.load(Ordering::Relaxed)
+        self.used.load(Ordering::Relaxed) + self.stray_bytes.load(Ordering::Relaxed)
     }
 }

@@ -13,43 +13,43 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use engine::metadata::Image;
-use storage::{Checkpoint, FoundPartition, LogDir};
+use storage::{Checkpoint, DiscoveredPartition, LogDir};
 use world::tasks::{Pool, blocking};
 
 use super::LogManager;
 
 /// How long what was set aside stays: long enough for somebody to miss it.
-const KEPT_MS: i64 = 7 * 24 * 60 * 60 * 1000;
+const STRAY_RETENTION_MS: i64 = 7 * 24 * 60 * 60 * 1000;
 /// How often it is looked whether some of it is to go.
-const INTERVAL: Duration = Duration::from_secs(60 * 60);
+const CLEANUP_INTERVAL: Duration = Duration::from_secs(60 * 60);
 
 /// Looks at all folders that a start has found, and sets those aside that are of no replica here. Gives what is known of the
 /// logs that stay: the checkpoints do not name the others any more.
-pub(crate) async fn sort(logs: &LogManager, image: &Image) -> Vec<Checkpoint> {
-    let (log_dir, mut kept, mut strays) = (logs.log_dir.clone(), Vec::new(), Vec::new());
-    for found in log_dir.found() {
-        let partition = &found.partition;
+pub(crate) async fn move_strays_aside(logs: &LogManager, image: &Image) -> Vec<Checkpoint> {
+    let (log_dir, mut checkpoints, mut strays) = (logs.log_dir.clone(), Vec::new(), Vec::new());
+    for discovered in log_dir.discovered_partitions() {
+        let partition = &discovered.partition;
         let topic = image.topic(&partition.topic);
-        let topic = topic.filter(|topic| found.may_belong_to(topic.id));
+        let topic = topic.filter(|topic| discovered.may_belong_to(topic.id));
         match topic.and_then(|topic| topic.partition(partition.partition)) {
-            Some(place) if place.replicas.contains(&logs.node.id) => {
-                kept.extend(log_dir.remembered(partition));
+            Some(partition_state) if partition_state.replicas.contains(&logs.node.id) => {
+                checkpoints.extend(log_dir.stored_checkpoint(partition));
             }
-            Some(_) | None => strays.push(found.clone()),
+            Some(_) | None => strays.push(discovered.clone()),
         }
     }
     if !strays.is_empty() {
         // There may be thousands, and the quorum's messages are sent by this thread.
-        let work = move || strays.iter().for_each(|found| set_aside(&log_dir, found));
+        let work = move || strays.iter().for_each(|discovered| move_aside(&log_dir, discovered));
         blocking(&*logs.node.world.tasks, Pool::Files, work).await;
     }
-    kept
+    checkpoints
 }
 
 /// Blocks.
-fn set_aside(log_dir: &LogDir, found: &FoundPartition) {
-    let partition = &found.partition;
-    match log_dir.set_aside(found) {
+fn move_aside(log_dir: &LogDir, discovered: &DiscoveredPartition) {
+    let partition = &discovered.partition;
+    match log_dir.mark_as_stray(discovered) {
         Ok(path) => tracing::warn!(
             path = %path.display(),
             "moved a stray partition directory aside; it will be deleted after a week"
@@ -63,22 +63,22 @@ fn set_aside(log_dir: &LogDir, found: &FoundPartition) {
 }
 
 /// Looks after what was set aside, for ever.
-pub(crate) async fn tend(logs: Arc<LogManager>) {
+pub(crate) async fn run_cleanup(logs: Arc<LogManager>) {
     loop {
-        look(&logs).await;
-        logs.node.world.clock.sleep(INTERVAL).await;
+        delete_expired(&logs).await;
+        logs.node.world.clock.sleep(CLEANUP_INTERVAL).await;
     }
 }
 
 /// Removes what was set aside long ago. The rest takes room as logs do.
-pub(crate) async fn look(logs: &LogManager) {
+pub(crate) async fn delete_expired(logs: &LogManager) {
     if !logs.log_dir.has_strays() {
         return;
     }
     let (log_dir, now_ms) = (logs.log_dir.clone(), logs.node.now().wall_ms);
-    let work = move || log_dir.remove_strays(now_ms, KEPT_MS);
+    let work = move || log_dir.remove_strays(now_ms, STRAY_RETENTION_MS);
     let strays = blocking(&*logs.node.world.tasks, Pool::Files, work).await;
-    logs.storage.count_aside(strays.bytes);
+    logs.storage.set_stray_bytes(strays.remaining_bytes);
     for path in strays.removed {
         tracing::info!(
             path = %path.display(),

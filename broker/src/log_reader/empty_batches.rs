@@ -10,20 +10,20 @@ pub(crate) fn without_empty_batches(records: Records) -> Records {
     if emptiness(&records).all(|is_empty| !is_empty) {
         return records;
     }
-    let (mut kept, mut last_empty) = (Records::EMPTY, None);
+    let (mut retained, mut last_empty) = (Records::EMPTY, None);
     for chunk in records.chunks() {
         let (mut start, mut position) = (0, 0);
         for batch in Batches::new(chunk).flatten() {
             let end = position + batch.header().size;
             if batch.header().record_count == 0 {
-                kept.push(chunk.slice(start..position));
+                retained.push(chunk.slice(start..position));
                 (start, last_empty) = (end, Some(chunk.slice(position..end)));
             }
             position = end;
         }
-        kept.push(chunk.slice(start..));
+        retained.push(chunk.slice(start..));
     }
-    last_empty.filter(|_| kept.is_empty()).map_or(kept, Records::from)
+    last_empty.filter(|_| retained.is_empty()).map_or(retained, Records::from)
 }
 
 /// Whether there are batches, and none of them has a record.

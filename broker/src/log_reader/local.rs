@@ -6,28 +6,31 @@ use engine::{LeaderEpoch, Now};
 use storage::{ReadError, ReadRequest};
 use wire::ErrorCode;
 
-use super::reader::{Reader, far_refusal, is_readable_follower, nearest, refusal, stale_epoch};
+use super::reader::{
+    Reader, check_epoch, check_follower_read, check_leader_read, is_readable_follower,
+    preferred_read_replica,
+};
 use super::{LogReadResult, PartitionRead};
 use crate::errors::KafkaCode;
-use crate::metrics::ReadFrom;
+use crate::metrics::ReadOrigin;
 use crate::partition::Location;
 use crate::replica_manager::ReplicaManager;
 
 /// So much is read from files before the owner does something else, though the page cache has it: a consumer that catches
 /// up asks for 50 times as much.
-const READ_AT_ONCE: usize = 1 << 20;
+const FILE_BYTES_PER_STEP: usize = 1 << 20;
 
 /// The partitions of one owner, and how far it has come.
-pub(super) struct Reading {
-    pub(super) asks: Vec<PartitionRead>,
+pub(super) struct ShardRead {
+    pub(super) reads: Vec<PartitionRead>,
     pub(super) reader: Reader,
     /// What was found in the first of them.
-    pub(super) found: Vec<LogReadResult>,
+    pub(super) results: Vec<LogReadResult>,
     /// Bytes that there is room for yet.
     pub(super) budget: usize,
     /// Of those, what is kept for the bucket.
-    pub(super) for_tiered: usize,
-    pub(super) nothing_yet: bool,
+    pub(super) remote_budget: usize,
+    pub(super) at_least_one: bool,
     /// The smallest read that may be returned as a file range.
     pub(super) zero_copy_min: Option<usize>,
 }
@@ -35,127 +38,133 @@ pub(super) struct Reading {
 /// Runs on the owner, until all is read or it is the others' turn. What needs the disk is left to the asker, and so is what
 /// is in the bucket. For that half of the answer is kept, and no more: when the bucket does not give it, others are read
 /// all the same.
-pub(super) fn read_here(replicas: &Rc<ReplicaManager>, mut reading: Reading) -> Reading {
-    let (mut from_files, now) = (0, replicas.now());
-    for ask in &reading.asks[reading.found.len()..] {
-        let one = read_one(replicas, ask, &reading, now);
-        let taken = match (&one.cold, &one.tiered) {
-            (Some(_), _) => reading.budget.min(ask.max_bytes()),
-            (None, Some(_)) => reading.for_tiered.min(ask.max_bytes()),
-            (None, None) => one.bytes,
+pub(super) fn read_on_shard(replicas: &Rc<ReplicaManager>, mut batch: ShardRead) -> ShardRead {
+    let (mut file_bytes, now) = (0, replicas.now());
+    for request in &batch.reads[batch.results.len()..] {
+        let result = read_one(replicas, request, &batch, now);
+        let reserved = match (&result.disk_read, &result.remote_read) {
+            (Some(_), _) => batch.budget.min(request.max_bytes()),
+            (None, Some(_)) => batch.remote_budget.min(request.max_bytes()),
+            (None, None) => result.bytes,
         };
-        if one.tiered.is_some() {
-            reading.for_tiered -= taken;
+        if result.remote_read.is_some() {
+            batch.remote_budget -= reserved;
         }
-        if one.from == ReadFrom::PageCache {
-            from_files += one.records.len();
+        if result.source == ReadOrigin::PageCache {
+            file_bytes += result.records.len();
         }
-        reading.nothing_yet &= one.bytes == 0 && one.cold.is_none();
-        reading.budget = reading.budget.saturating_sub(taken);
-        reading.found.push(one);
-        if from_files >= READ_AT_ONCE {
+        batch.at_least_one &= result.bytes == 0 && result.disk_read.is_none();
+        batch.budget = batch.budget.saturating_sub(reserved);
+        batch.results.push(result);
+        if file_bytes >= FILE_BYTES_PER_STEP {
             break;
         }
     }
-    reading
+    batch
 }
 
 fn read_one(
     replicas: &Rc<ReplicaManager>,
-    ask: &PartitionRead,
-    reading: &Reading,
+    request: &PartitionRead,
+    batch: &ShardRead,
     now: Now,
 ) -> LogReadResult {
-    let Reading { budget, nothing_yet: at_least_one, ref reader, zero_copy_min, .. } = *reading;
-    let PartitionRead { slot, id, wanted } = ask;
+    let ShardRead { budget, at_least_one, ref reader, zero_copy_min, .. } = *batch;
+    let PartitionRead { slot, id, params } = request;
     let partition = match replicas.partition(*id) {
         Ok(partition) => partition,
-        Err(missing) => return LogReadResult::refused(*slot, missing.code()),
+        Err(error) => return LogReadResult::with_error(*slot, error.code()),
     };
     let mut partition = partition.borrow_mut();
-    let is_far = match reader {
+    let is_follower_read = match reader {
         Reader::Debugging => is_readable_follower(&partition),
-        _ => reader.rack().is_some() && partition.serves_far_readers(),
+        _ => reader.rack().is_some() && partition.serves_follower_fetch(),
     };
     let error = match reader {
         Reader::Loader { .. } if !partition.is_leader() => Some(ErrorCode::NotLeaderOrFollower),
-        Reader::Loader { leader_epoch, .. } => stale_epoch(*leader_epoch, partition.leader_epoch()),
-        _ if is_far => far_refusal(replicas, &partition, wanted.current_leader_epoch),
-        _ => refusal(replicas, &partition, wanted.current_leader_epoch),
+        Reader::Loader { leader_epoch, .. } => check_epoch(*leader_epoch, partition.leader_epoch()),
+        _ if is_follower_read => {
+            check_follower_read(replicas, &partition, params.current_leader_epoch)
+        }
+        _ => check_leader_read(replicas, &partition, params.current_leader_epoch),
     };
     if let Some(code) = error {
-        return LogReadResult::refused(*slot, code);
+        return LogReadResult::with_error(*slot, code);
     }
-    if let Reader::Replica { id, news, .. } = reader {
+    if let Reader::Replica { id, dirty_partitions: dirty, .. } = reader {
         if !partition.assignment().replicas.contains(id) {
             // It will hear from the metadata that it is none.
-            return LogReadResult::refused(*slot, ErrorCode::NotLeaderOrFollower);
+            return LogReadResult::with_error(*slot, ErrorCode::NotLeaderOrFollower);
         }
         // Before anything is read: what comes later is news.
-        partition.watch_session(news);
+        partition.watch_session(dirty);
     }
     // An earlier leader may have told later marks, and what consumers were told never goes back (KIP-207 says so of
     // ListOffsets). So they are told none until the followers have asked once, or enough are in sync again. What is
     // known to be committed they read all the same.
-    let tells_marks = reader.is_replica() || is_far || partition.knows_watermark();
-    let told = |mark: i64| if tells_marks { mark } else { -1 };
-    if let Some(nearest) = nearest(replicas, &partition, wanted, reader) {
+    let report_watermarks =
+        reader.is_replica() || is_follower_read || partition.is_watermark_current();
+    let reported = |offset: i64| if report_watermarks { offset } else { -1 };
+    if let Some(preferred) = preferred_read_replica(replicas, &partition, params, reader) {
         let offsets = partition.offsets();
         return LogReadResult {
-            high_watermark: told(offsets.high_watermark),
+            high_watermark: reported(offsets.high_watermark),
             log_start: offsets.start,
-            last_stable: told(offsets.last_stable),
-            nearest: Some(nearest),
-            ..LogReadResult::refused(*slot, ErrorCode::None)
+            last_stable: reported(offsets.last_stable),
+            preferred_read_replica: Some(preferred),
+            ..LogReadResult::with_error(*slot, ErrorCode::None)
         };
     }
-    let max_bytes = budget.min(ask.max_bytes());
-    let slowly = match reader {
-        Reader::Replica { id, .. } if partition.sends_slowly_to(*id) => {
-            Some(replicas.throttles.leader.ask(&replicas.node))
+    let max_bytes = budget.min(request.max_bytes());
+    let throttle = match reader {
+        Reader::Replica { id, .. } if partition.is_leader_throttled(*id) => {
+            Some(replicas.throttles.leader.available(&replicas.node))
         }
         _ => None,
     };
-    let (max_bytes, at_least_one) = match slowly {
+    let (max_bytes, at_least_one) = match throttle {
         None => (max_bytes, at_least_one),
         Some(Ok(bytes)) => {
             (usize::try_from(bytes).map_or(max_bytes, |it| it.min(max_bytes)), at_least_one)
         }
         Some(Err(_)) => (0, false),
     };
-    let outcome = partition.read(wanted.fetch_offset, max_bytes, at_least_one, reader.view(), now);
+    let outcome =
+        partition.read(params.fetch_offset, max_bytes, at_least_one, reader.isolation(), now);
     let offsets = outcome.offsets;
-    let mut found = LogReadResult {
-        high_watermark: told(offsets.high_watermark),
-        last_stable: told(offsets.last_stable),
+    let mut result = LogReadResult {
+        high_watermark: reported(offsets.high_watermark),
+        last_stable: reported(offsets.last_stable),
         log_start: offsets.start,
-        visible: offsets.watched(reader.view()),
-        readable: wanted.fetch_offset..offsets.limit(reader.view()),
-        is_first: at_least_one,
+        visible_end: offsets.watched(reader.isolation()),
+        readable: params.fetch_offset..offsets.limit(reader.isolation()),
+        had_turn: at_least_one,
         id: Some(*id),
         aborted: outcome.aborted,
-        slowly: slowly.map(|asked| asked.map(|_| ())),
-        counted_as: partition.topic_counters(),
-        ..LogReadResult::refused(*slot, ErrorCode::None)
+        throttle: throttle.map(|requested| requested.map(|_| ())),
+        metrics_slot: partition.topic_counters(),
+        ..LogReadResult::with_error(*slot, ErrorCode::None)
     };
-    if is_far && outcome.result.is_ok() && wanted.fetch_offset > offsets.high_watermark {
+    if is_follower_read && outcome.result.is_ok() && params.fetch_offset > offsets.high_watermark {
         // The leader may have told that it is committed; here that is not known yet.
-        found.error = ErrorCode::OffsetNotAvailable.number();
-        found.passes = true;
-        return found;
+        result.error = ErrorCode::OffsetNotAvailable.number();
+        result.is_transient = true;
+        return result;
     }
     // What a follower lacks, it may just not have yet.
-    if wanted.last_fetched_epoch >= 0 && !is_far {
-        let asked = LeaderEpoch(wanted.last_fetched_epoch);
-        found.diverging = match partition.end_offset_for_epoch(asked) {
-            Some((epoch, end)) if epoch < asked || end < wanted.fetch_offset => Some((epoch, end)),
-            None if !reader.is_replica() && asked > partition.leader_epoch() => {
-                return LogReadResult::refused(*slot, ErrorCode::OffsetOutOfRange);
+    if params.last_fetched_epoch >= 0 && !is_follower_read {
+        let requested = LeaderEpoch(params.last_fetched_epoch);
+        result.diverging = match partition.end_offset_for_epoch(requested) {
+            Some((epoch, end)) if epoch < requested || end < params.fetch_offset => {
+                Some((epoch, end))
+            }
+            None if !reader.is_replica() && requested > partition.leader_epoch() => {
+                return LogReadResult::with_error(*slot, ErrorCode::OffsetOutOfRange);
             }
             Some(_) | None => None,
         };
-        if found.diverging.is_some() {
-            return found;
+        if result.diverging.is_some() {
+            return result;
         }
     }
     if let Reader::Replica { id, epoch, .. } = reader
@@ -163,43 +172,43 @@ fn read_one(
     {
         let is_in_sync = partition.is_in_sync(*id);
         // One that has no room asks for no bytes. If it joined, whoever writes would wait for it in vain.
-        if is_in_sync || wanted.max_bytes > 0 {
+        if is_in_sync || params.max_bytes > 0 {
             let may_join = is_in_sync || replicas.node.state().image.is_active(*id);
-            partition.fetched_by((*id, *epoch), wanted, may_join, replicas.now());
+            partition.on_follower_fetch((*id, *epoch), params, may_join, replicas.now());
         }
         // What this very request has let move: the follower learns it one round earlier.
-        found.high_watermark = partition.offsets().high_watermark;
-        let has_all = wanted.fetch_offset == offsets.end;
-        found.is_quiet = has_all && partition.is_in_sync(*id);
+        result.high_watermark = partition.offsets().high_watermark;
+        let is_at_end = params.fetch_offset == offsets.end;
+        result.is_quiet = is_at_end && partition.is_in_sync(*id);
     }
     match outcome.result {
-        Ok(Location::Memory(pieces)) => found.take(replicas, *id, Ok(pieces)),
+        Ok(Location::Memory(chunks)) => result.set_records(replicas, *id, Ok(chunks)),
         Ok(Location::File(mut file)) => {
             if let Some(range) = zero_copy_min.and_then(|min| file.verified_range(min)) {
-                found.take_range(range);
+                result.set_range(range);
             } else {
-                match file.try_now() {
-                    Err(ReadError::WouldBlock) => found.cold = Some(Box::new(file)),
+                match file.try_read() {
+                    Err(ReadError::WouldBlock) => result.disk_read = Some(Box::new(file)),
                     read => {
-                        found.from = ReadFrom::PageCache;
-                        found.take(replicas, *id, read);
+                        result.source = ReadOrigin::PageCache;
+                        result.set_records(replicas, *id, read);
                     }
                 }
             }
         }
         // A follower begins behind it.
         Ok(Location::Remote(_)) if reader.is_replica() => {
-            found.error = ErrorCode::OffsetMovedToTieredStorage.number();
+            result.error = ErrorCode::OffsetMovedToTieredStorage.number();
         }
         Ok(Location::Remote(tier)) => {
-            let (from, limit) = (wanted.fetch_offset, i64::MAX);
-            let request = ReadRequest { from, limit, max_bytes, at_least_one };
-            let wants = max_bytes > 0 || at_least_one;
-            found.tiered = tier.filter(|_| wants).map(|tier| (tier, request));
+            let (from, limit) = (params.fetch_offset, i64::MAX);
+            let remote_request = ReadRequest { from, limit, max_bytes, at_least_one };
+            let has_budget = max_bytes > 0 || at_least_one;
+            result.remote_read = tier.filter(|_| has_budget).map(|tier| (tier, remote_request));
             // Its turn comes when the bucket gives something.
-            found.is_first &= found.tiered.is_none();
+            result.had_turn &= result.remote_read.is_none();
         }
-        Err(error) => found.take(replicas, *id, Err(error)),
+        Err(error) => result.set_records(replicas, *id, Err(error)),
     }
-    found
+    result
 }

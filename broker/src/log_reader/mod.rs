@@ -10,29 +10,29 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use engine::Offset;
-use engine::session::Wanted;
+use engine::fetch_session::PartitionFetch;
 use futures_util::future::join_all;
 use storage::ReadRequest;
 use wire::ErrorCode;
-use world::tasks::Turns;
+use world::tasks::PeriodicYield;
 
 use self::empty_batches::has_only_empty_batches;
-use self::local::{Reading, read_here};
-use self::result::NO_NEWS;
+use self::local::{ShardRead, read_on_shard};
+use self::result::NOT_WATCHED;
 use crate::ids::PartitionId;
 use crate::partition::FetchWait;
 use crate::replica_manager::ReplicaManager;
-use crate::tier::Tiers;
+use crate::tier::TieredStorage;
 
 pub(crate) use self::empty_batches::without_empty_batches;
 pub(crate) use self::reader::{
-    DEBUGGING_REPLICA_ID, Reader, far_refusal, is_readable_follower, refusal,
+    DEBUGGING_REPLICA_ID, Reader, check_follower_read, check_leader_read, is_readable_follower,
 };
 pub(crate) use self::result::LogReadResult;
 
 /// So many partitions of one Fetch are looked for in the bucket at a time: what is loaded for more would make room for
 /// itself.
-const LOADS_MAX: usize = 8;
+const REMOTE_LOADS_MAX: usize = 8;
 
 /// Reads of one Fetch that may follow ones that found only empty batches.
 const EMPTY_READS_MAX: usize = 256;
@@ -43,12 +43,12 @@ pub(crate) struct PartitionRead {
     /// Its place in the plan.
     pub(crate) slot: usize,
     pub(crate) id: PartitionId,
-    pub(crate) wanted: Wanted,
+    pub(crate) params: PartitionFetch,
 }
 
 impl PartitionRead {
     pub(crate) fn max_bytes(&self) -> usize {
-        usize::try_from(self.wanted.max_bytes).unwrap_or(0)
+        usize::try_from(self.params.max_bytes).unwrap_or(0)
     }
 }
 
@@ -56,7 +56,7 @@ impl PartitionRead {
 pub(crate) struct LogReader<'a> {
     /// The replica manager of the calling shard.
     pub(crate) replicas: &'a Rc<ReplicaManager>,
-    pub(crate) tiers: &'a Arc<Tiers>,
+    pub(crate) tiers: &'a Arc<TieredStorage>,
     pub(crate) reader: &'a Reader,
 }
 
@@ -65,17 +65,17 @@ impl LogReader<'_> {
     /// A result of at least `zero_copy_min` bytes may be a file range.
     pub(crate) async fn read(
         &self,
-        asks: &[PartitionRead],
-        found: &mut Vec<LogReadResult>,
+        reads: &[PartitionRead],
+        results: &mut Vec<LogReadResult>,
         max_bytes: usize,
         zero_copy_min: Option<usize>,
     ) {
-        match self.read_shards_at_once(asks, max_bytes, zero_copy_min).await {
-            Some(read) => found.extend(read),
-            None => self.read_round(asks, found, max_bytes, zero_copy_min).await,
+        match self.read_shards_concurrently(reads, max_bytes, zero_copy_min).await {
+            Some(shard_results) => results.extend(shard_results),
+            None => self.read_round(reads, results, max_bytes, zero_copy_min).await,
         }
         if matches!(self.reader, Reader::Consumer { .. } | Reader::Debugging) {
-            self.skip_empty_segments(asks, found, max_bytes).await;
+            self.skip_empty_segments(reads, results, max_bytes).await;
         }
     }
 
@@ -86,7 +86,7 @@ impl LogReader<'_> {
         from: Offset,
         max_bytes: usize,
     ) -> LogReadResult {
-        let wanted = Wanted {
+        let params = PartitionFetch {
             fetch_offset: from,
             max_bytes: i32::try_from(max_bytes).unwrap_or(i32::MAX),
             current_leader_epoch: -1,
@@ -94,103 +94,110 @@ impl LogReader<'_> {
             log_start_offset: -1,
         };
         let mut results = Vec::new();
-        self.read(&[PartitionRead { slot: 0, id, wanted }], &mut results, max_bytes, None).await;
-        results.pop().unwrap_or_else(|| LogReadResult::refused(0, ErrorCode::NotLeaderOrFollower))
+        self.read(&[PartitionRead { slot: 0, id, params }], &mut results, max_bytes, None).await;
+        results
+            .pop()
+            .unwrap_or_else(|| LogReadResult::with_error(0, ErrorCode::NotLeaderOrFollower))
     }
 
     /// Asks all owners concurrently if the budget covers every partition. Returns `None` if they have to take turns,
     /// which is also the case for an oversized batch or a remote read.
-    async fn read_shards_at_once(
+    async fn read_shards_concurrently(
         &self,
-        asks: &[PartitionRead],
+        reads: &[PartitionRead],
         max_bytes: usize,
         zero_copy_min: Option<usize>,
     ) -> Option<Vec<LogReadResult>> {
         let shards = self.replicas.router.len();
         if shards == 1
             || self.reader.is_replica()
-            || asks.iter().map(PartitionRead::max_bytes).sum::<usize>() > max_bytes
+            || reads.iter().map(PartitionRead::max_bytes).sum::<usize>() > max_bytes
         {
             return None;
         }
-        let reads = (0..shards).filter_map(|owner| {
-            let asks: Vec<_> =
-                asks.iter().filter(|it| it.id.shard(shards) == owner).cloned().collect();
-            let id = asks.first()?.id;
-            let reading = Reading {
-                found: Vec::with_capacity(asks.len()),
-                asks,
+        let shard_reads = (0..shards).filter_map(|owner| {
+            let reads: Vec<_> =
+                reads.iter().filter(|it| it.id.shard(shards) == owner).cloned().collect();
+            let id = reads.first()?.id;
+            let batch = ShardRead {
+                results: Vec::with_capacity(reads.len()),
+                reads,
                 reader: self.reader.clone(),
                 budget: max_bytes,
-                for_tiered: 0,
-                nothing_yet: false,
+                remote_budget: 0,
+                at_least_one: false,
                 zero_copy_min,
             };
-            Some(self.read_on_owner(id, reading))
+            Some(self.read_on_owner(id, batch))
         });
-        let mut found: Vec<_> = join_all(reads).await.into_iter().flatten().flatten().collect();
-        for one in &mut found {
-            one.is_first = true;
+        let mut results: Vec<_> =
+            join_all(shard_reads).await.into_iter().flatten().flatten().collect();
+        for result in &mut results {
+            result.had_turn = true;
         }
-        found.iter().all(|one| one.bytes > 0 || one.is_final() || !one.is_cut()).then_some(found)
+        results
+            .iter()
+            .all(|result| result.bytes > 0 || result.is_final() || !result.has_more())
+            .then_some(results)
     }
 
     /// Reads every partition once, each on its owner, within the request's bytes.
     async fn read_round(
         &self,
-        asks: &[PartitionRead],
-        found: &mut Vec<LogReadResult>,
+        reads: &[PartitionRead],
+        results: &mut Vec<LogReadResult>,
 
         max_bytes: usize,
         zero_copy_min: Option<usize>,
     ) {
         let shards = self.replicas.router.len();
-        let taken: usize = found.iter().map(|one| one.bytes).sum();
-        let (mut budget, mut nothing_yet, mut loads) =
-            (max_bytes.saturating_sub(taken), taken == 0, 0);
+        let used: usize = results.iter().map(|result| result.bytes).sum();
+        let (mut budget, mut is_empty, mut loads) = (max_bytes.saturating_sub(used), used == 0, 0);
         // The owner of the partition that waited longest goes first.
-        let first = asks.first().map_or(0, |ask| ask.id.shard(shards));
+        let first = reads.first().map_or(0, |request| request.id.shard(shards));
         for owner in (0..shards).map(|step| (first + step) % shards) {
-            let mine: Vec<PartitionRead> =
-                asks.iter().filter(|ask| ask.id.shard(shards) == owner).cloned().collect();
-            let Some(id) = mine.first().map(|ask| ask.id) else { continue };
-            let reading = Reading {
-                found: Vec::with_capacity(mine.len()),
-                asks: mine,
+            let owned: Vec<PartitionRead> =
+                reads.iter().filter(|request| request.id.shard(shards) == owner).cloned().collect();
+            let Some(id) = owned.first().map(|request| request.id) else { continue };
+            let batch = ShardRead {
+                results: Vec::with_capacity(owned.len()),
+                reads: owned,
                 reader: self.reader.clone(),
                 budget,
-                for_tiered: budget / 2,
-                nothing_yet,
+                remote_budget: budget / 2,
+                at_least_one: is_empty,
                 zero_copy_min,
             };
-            let Some(read) = self.read_on_owner(id, reading).await else { continue };
-            let first_here = found.len();
-            for one in read {
-                budget = budget.saturating_sub(one.bytes);
-                nothing_yet &= one.bytes == 0;
-                found.push(one);
+            let Some(shard_results) = self.read_on_owner(id, batch).await else { continue };
+            let first_new = results.len();
+            for result in shard_results {
+                budget = budget.saturating_sub(result.bytes);
+                is_empty &= result.bytes == 0;
+                results.push(result);
             }
             // These get what the others have left them.
-            for one in &mut found[first_here..] {
-                let Some((tier, request)) = one.tiered.take().filter(|_| loads < LOADS_MAX) else {
+            for result in &mut results[first_new..] {
+                let Some((tier, remote_request)) =
+                    result.remote_read.take().filter(|_| loads < REMOTE_LOADS_MAX)
+                else {
                     continue;
                 };
-                let ask = asks.iter().find(|ask| ask.slot == one.slot);
-                let id = ask.expect("only what was asked for is found").id;
-                let max_bytes = request.max_bytes.min(budget);
-                let at_least_one = request.at_least_one || nothing_yet;
+                let request = reads.iter().find(|request| request.slot == result.slot);
+                let id = request.expect("only what was asked for is found").id;
+                let max_bytes = remote_request.max_bytes.min(budget);
+                let at_least_one = remote_request.at_least_one || is_empty;
                 if max_bytes == 0 && !at_least_one {
                     continue;
                 }
-                let request = ReadRequest { max_bytes, at_least_one, ..request };
-                let read = match self.reader {
-                    Reader::Loader { .. } => self.tiers.read(id, tier, request).await,
-                    _ => self.tiers.fetch(id, tier, request).await,
+                let remote_request = ReadRequest { max_bytes, at_least_one, ..remote_request };
+                let shard_results = match self.reader {
+                    Reader::Loader { .. } => self.tiers.read(id, tier, remote_request).await,
+                    _ => self.tiers.fetch(id, tier, remote_request).await,
                 };
-                one.take_remote(self.replicas, self.tiers, id, read);
-                loads += usize::from(one.load.is_some());
-                budget = budget.saturating_sub(one.bytes);
-                nothing_yet &= one.bytes == 0;
+                result.take_remote(self.replicas, self.tiers, id, shard_results);
+                loads += usize::from(result.load.is_some());
+                budget = budget.saturating_sub(result.bytes);
+                is_empty &= result.bytes == 0;
             }
         }
     }
@@ -198,29 +205,32 @@ impl LogReader<'_> {
     /// Reads on in partitions that gave only empty batches. A read ends with its segment, and compaction can empty many in a row.
     async fn skip_empty_segments(
         &self,
-        asks: &[PartitionRead],
-        found: &mut Vec<LogReadResult>,
+        reads: &[PartitionRead],
+        results: &mut Vec<LogReadResult>,
 
         max_bytes: usize,
     ) {
         for _ in 0..EMPTY_READS_MAX {
-            let mut again = Vec::new();
-            for empty in
-                found.extract_if(.., |one| has_only_empty_batches(&one.records) && one.is_cut())
-            {
-                let ask = asks
+            let mut retries = Vec::new();
+            for empty in results.extract_if(.., |result| {
+                has_only_empty_batches(&result.records) && result.has_more()
+            }) {
+                let request = reads
                     .iter()
-                    .find(|ask| ask.slot == empty.slot)
+                    .find(|request| request.slot == empty.slot)
                     .expect("only what was asked for is found");
                 // The first read has checked the epoch.
-                let wanted =
-                    Wanted { fetch_offset: empty.next(), last_fetched_epoch: -1, ..ask.wanted };
-                again.push(PartitionRead { wanted, ..*ask });
+                let params = PartitionFetch {
+                    fetch_offset: empty.next_offset(),
+                    last_fetched_epoch: -1,
+                    ..request.params
+                };
+                retries.push(PartitionRead { params, ..*request });
             }
-            if again.is_empty() {
+            if retries.is_empty() {
                 return;
             }
-            self.read_round(&again, found, max_bytes, None).await;
+            self.read_round(&retries, results, max_bytes, None).await;
         }
     }
 
@@ -228,21 +238,22 @@ impl LogReader<'_> {
     async fn read_on_owner(
         &self,
         id: PartitionId,
-        mut reading: Reading,
+        mut batch: ShardRead,
     ) -> Option<Vec<LogReadResult>> {
-        let mut turns = Turns::after_each(1);
+        let mut yielder = PeriodicYield::every(1);
         loop {
-            let work = move |replicas: &Rc<ReplicaManager>| read_here(replicas, reading);
-            reading = self.replicas.on_owner(id, work).await?;
-            if reading.found.len() == reading.asks.len() {
-                let cold = reading.found.iter_mut().zip(&reading.asks).filter_map(|(one, ask)| {
-                    let file = one.cold.take()?;
-                    Some(one.read_cold(self.replicas, ask.id, *file))
-                });
-                join_all(cold).await;
-                return Some(reading.found);
+            let work = move |replicas: &Rc<ReplicaManager>| read_on_shard(replicas, batch);
+            batch = self.replicas.on_owner(id, work).await?;
+            if batch.results.len() == batch.reads.len() {
+                let disk_reads =
+                    batch.results.iter_mut().zip(&batch.reads).filter_map(|(result, request)| {
+                        let file = result.disk_read.take()?;
+                        Some(result.read_from_disk(self.replicas, request.id, *file))
+                    });
+                join_all(disk_reads).await;
+                return Some(batch.results);
             }
-            turns.step().await;
+            yielder.step().await;
         }
     }
 
@@ -250,37 +261,39 @@ impl LogReader<'_> {
     /// once.
     pub(crate) fn watch(
         &self,
-        asks: &[PartitionRead],
-        found: &[LogReadResult],
+        reads: &[PartitionRead],
+        results: &[LogReadResult],
 
         wait: &Arc<FetchWait>,
     ) {
-        let view = self.reader.view();
+        let view = self.reader.isolation();
         let shards = self.replicas.router.len();
-        let mut seen = vec![-1; asks.last().map_or(0, |ask| ask.slot + 1)];
-        for one in found {
-            if let Some(seen) = seen.get_mut(one.slot) {
-                *seen = one.visible;
+        let mut visible_ends = vec![-1; reads.last().map_or(0, |request| request.slot + 1)];
+        for result in results {
+            if let Some(visible_ends) = visible_ends.get_mut(result.slot) {
+                *visible_ends = result.visible_end;
             }
         }
         for owner in 0..shards {
-            let mine: Vec<(PartitionId, usize, i64)> = asks
+            let owned: Vec<(PartitionId, usize, i64)> = reads
                 .iter()
-                .filter(|ask| ask.id.shard(shards) == owner && seen[ask.slot] != NO_NEWS)
-                .map(|ask| (ask.id, ask.slot, seen[ask.slot]))
+                .filter(|request| {
+                    request.id.shard(shards) == owner && visible_ends[request.slot] != NOT_WATCHED
+                })
+                .map(|request| (request.id, request.slot, visible_ends[request.slot]))
                 .collect();
-            if mine.is_empty() {
+            if owned.is_empty() {
                 continue;
             }
             let wait = Arc::clone(wait);
             let work = move |replicas: &Rc<ReplicaManager>| {
-                for (id, slot, seen) in mine {
+                for (id, slot, visible_ends) in owned {
                     let Ok(partition) = replicas.partition(id) else {
                         wait.wake();
                         continue;
                     };
                     let mut partition = partition.borrow_mut();
-                    if partition.offsets().watched(view) > seen {
+                    if partition.offsets().watched(view) > visible_ends {
                         wait.wake();
                     } else {
                         partition.watch(view, &wait, slot);

@@ -2,18 +2,18 @@
 
 use std::sync::Arc;
 
-use engine::session::Wanted;
+use engine::fetch_session::PartitionFetch;
 use engine::{BrokerId, LeaderEpoch};
 use wire::ErrorCode;
 
-use crate::partition::{DirtyPartitions, Partition, View};
+use crate::partition::{DirtyPartitions, FetchIsolation, Partition};
 use crate::replica_manager::ReplicaManager;
 
 /// Who asks.
 #[derive(Clone)]
 pub(crate) enum Reader {
     Consumer {
-        committed: bool,
+        read_committed: bool,
         /// Where it is; empty if it does not say. `None`: its version does not know of followers.
         rack: Option<Arc<str>>,
     },
@@ -21,7 +21,7 @@ pub(crate) enum Reader {
     Debugging,
     /// The broker itself, rebuilding state from an internal topic. It needs no leader lease, and waits for remote storage.
     Loader {
-        view: View,
+        view: FetchIsolation,
         /// The read fails in any other epoch, unless this is -1.
         leader_epoch: i32,
     },
@@ -30,16 +30,18 @@ pub(crate) enum Reader {
         id: BrokerId,
         epoch: i64,
         /// What its session has to look at.
-        news: Arc<DirtyPartitions>,
+        dirty_partitions: Arc<DirtyPartitions>,
     },
 }
 
 impl Reader {
-    pub(crate) fn view(&self) -> View {
+    pub(crate) fn isolation(&self) -> FetchIsolation {
         match self {
-            Self::Consumer { committed: false, .. } | Self::Debugging => View::Committed,
-            Self::Consumer { committed: true, .. } => View::Stable,
-            Self::Replica { .. } => View::All,
+            Self::Consumer { read_committed: false, .. } | Self::Debugging => {
+                FetchIsolation::HighWatermark
+            }
+            Self::Consumer { read_committed: true, .. } => FetchIsolation::TxnCommitted,
+            Self::Replica { .. } => FetchIsolation::LogEnd,
             Self::Loader { view, .. } => *view,
         }
     }
@@ -55,10 +57,10 @@ impl Reader {
         }
     }
 
-    pub(crate) fn news(&self) -> Option<&Arc<DirtyPartitions>> {
+    pub(crate) fn dirty_partitions(&self) -> Option<&Arc<DirtyPartitions>> {
         match self {
             Self::Consumer { .. } | Self::Debugging | Self::Loader { .. } => None,
-            Self::Replica { news, .. } => Some(news),
+            Self::Replica { dirty_partitions, .. } => Some(dirty_partitions),
         }
     }
 
@@ -80,51 +82,51 @@ pub(crate) fn is_readable_follower(partition: &Partition) -> bool {
 }
 
 /// Why this broker does not answer for the partition, if it does not.
-pub(crate) fn refusal(
+pub(crate) fn check_leader_read(
     replicas: &ReplicaManager,
     partition: &Partition,
-    asked_epoch: i32,
+    request_epoch: i32,
 ) -> Option<ErrorCode> {
     let epoch = partition.leader_epoch();
-    stale_epoch(asked_epoch, epoch).or_else(|| {
-        let leads = partition.is_leader() && replicas.membership.may_lead(replicas.now());
-        (!leads).then_some(ErrorCode::NotLeaderOrFollower)
+    check_epoch(request_epoch, epoch).or_else(|| {
+        let is_leader = partition.is_leader() && replicas.membership.may_lead(replicas.now());
+        (!is_leader).then_some(ErrorCode::NotLeaderOrFollower)
     })
 }
 
 /// Why this broker does not answer for a partition that it follows, if it does not.
-pub(crate) fn far_refusal(
+pub(crate) fn check_follower_read(
     replicas: &ReplicaManager,
     partition: &Partition,
-    asked_epoch: i32,
+    request_epoch: i32,
 ) -> Option<ErrorCode> {
     // One that the controller has not heard lately may be behind, and not know. That a consumer has a newer epoch is no
     // answer then: Java's would stay with this broker for minutes, and ask again at once.
     if !replicas.membership.may_lead(replicas.now()) {
         return Some(ErrorCode::NotLeaderOrFollower);
     }
-    stale_epoch(asked_epoch, partition.leader_epoch())
+    check_epoch(request_epoch, partition.leader_epoch())
 }
 
 /// The follower that a consumer should rather ask.
-pub(crate) fn nearest(
+pub(crate) fn preferred_read_replica(
     replicas: &ReplicaManager,
     partition: &Partition,
-    wanted: &Wanted,
+    params: &PartitionFetch,
     reader: &Reader,
 ) -> Option<BrokerId> {
     let rack = reader.rack().filter(|rack| !rack.is_empty())?;
     let state = replicas.node.state();
     let rack_of = |id: BrokerId| state.image.broker(id)?.rack.as_deref();
-    partition.nearest(rack, wanted.fetch_offset, rack_of)
+    partition.preferred_read_replica(rack, params.fetch_offset, rack_of)
 }
 
 /// The client's idea of the leader epoch against ours (KIP-320).
-pub(super) fn stale_epoch(asked: i32, current: LeaderEpoch) -> Option<ErrorCode> {
-    match asked {
+pub(super) fn check_epoch(requested: i32, current: LeaderEpoch) -> Option<ErrorCode> {
+    match requested {
         ..0 => None,
-        asked if asked < current.0 => Some(ErrorCode::FencedLeaderEpoch),
-        asked if asked > current.0 => Some(ErrorCode::UnknownLeaderEpoch),
+        requested if requested < current.0 => Some(ErrorCode::FencedLeaderEpoch),
+        requested if requested > current.0 => Some(ErrorCode::UnknownLeaderEpoch),
         _ => None,
     }
 }

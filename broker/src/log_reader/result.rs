@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use engine::log::compact::{Aborted, Aborts};
-use engine::session::Outcome;
-use engine::tier::Tier;
+use engine::fetch_session::ReadSummary;
+use engine::log::compact::{AbortedRange, AbortedTransactions};
+use engine::tier::ManifestPointer;
 use engine::{BrokerId, LeaderEpoch};
 use storage::FileRange;
 use storage::{AbortedSearch, FileRead, ReadError, ReadRequest};
@@ -19,12 +19,12 @@ use world::tasks::{Pool, blocking};
 use crate::errors::KafkaCode;
 use crate::ids::PartitionId;
 use crate::log_manager::REPAIR_HINT;
-use crate::metrics::{Counts, ReadFrom};
+use crate::metrics::{ReadOrigin, ShardCounters};
 use crate::replica_manager::ReplicaManager;
-use crate::tier::{self, Load, Tiers, Unread};
+use crate::tier::{self, Load, RemoteReadError, TieredStorage};
 
 /// The reader waits for something else than the partition's end.
-pub(crate) const NO_NEWS: i64 = i64::MAX;
+pub(crate) const NOT_WATCHED: i64 = i64::MAX;
 
 /// What a partition's owner found.
 pub(crate) struct LogReadResult {
@@ -35,11 +35,11 @@ pub(crate) struct LogReadResult {
     pub(crate) last_stable: i64,
     pub(crate) log_start: i64,
     /// The end of what the reader may see: when that moves, there is more; [`NO_NEWS`] if that changes nothing.
-    pub(crate) visible: i64,
+    pub(crate) visible_end: i64,
     /// What it may read, from where it asks.
     pub(crate) readable: Range<i64>,
     /// Nobody before it had taken the room, and it does not wait for the bucket.
-    pub(crate) is_first: bool,
+    pub(crate) had_turn: bool,
     pub(crate) records: Records,
     /// Replaces `records` in a zero-copy read.
     pub(crate) range: Option<FileRange>,
@@ -49,63 +49,65 @@ pub(crate) struct LogReadResult {
     pub(super) id: Option<PartitionId>,
     pub(crate) bytes: usize,
     /// Where they were.
-    pub(crate) from: ReadFrom,
+    pub(crate) source: ReadOrigin,
     /// The index of its topic's counters.
-    pub(crate) counted_as: usize,
+    pub(crate) metrics_slot: usize,
     /// Where the records are, if the disk has to be waited for.
-    pub(crate) cold: Option<Box<FileRead>>,
+    pub(crate) disk_read: Option<Box<FileRead>>,
     /// What to look for in the bucket.
-    pub(crate) tiered: Option<(Tier, ReadRequest)>,
+    pub(crate) remote_read: Option<(ManifestPointer, ReadRequest)>,
     /// What is on its way from there.
     pub(crate) load: Option<Arc<Load>>,
     pub(crate) diverging: Option<(LeaderEpoch, i64)>,
     /// Who should rather be asked.
-    pub(crate) nearest: Option<BrokerId>,
+    pub(crate) preferred_read_replica: Option<BrokerId>,
     pub(super) aborted: Option<AbortedSearch>,
     /// Those that are known already.
     pub(super) known_aborted: Vec<storage::AbortedTransaction>,
     /// What the follower gets is throttled, and when it may get more, if nothing now.
-    pub(crate) slowly: Option<Result<(), Duration>>,
+    pub(crate) throttle: Option<Result<(), Duration>>,
     /// The follower has everything, and is in sync: it need not be looked at before there is more.
     pub(crate) is_quiet: bool,
     /// The error passes by itself soon.
-    pub(crate) passes: bool,
+    pub(crate) is_transient: bool,
 }
 
 impl LogReadResult {
-    pub(crate) fn refused(slot: usize, code: ErrorCode) -> Self {
+    pub(crate) fn with_error(slot: usize, code: ErrorCode) -> Self {
         Self {
             slot,
             error: code.number(),
             high_watermark: -1,
             last_stable: -1,
             log_start: -1,
-            visible: -1,
+            visible_end: -1,
             readable: 0..0,
-            is_first: true,
+            had_turn: true,
             records: Records::EMPTY,
             range: None,
             range_end: None,
             id: None,
             bytes: 0,
-            from: ReadFrom::Memory,
-            counted_as: 0,
-            cold: None,
-            tiered: None,
+            source: ReadOrigin::Memory,
+            metrics_slot: 0,
+            disk_read: None,
+            remote_read: None,
             load: None,
             diverging: None,
-            nearest: None,
+            preferred_read_replica: None,
             aborted: None,
             known_aborted: Vec::new(),
-            slowly: None,
+            throttle: None,
             is_quiet: false,
-            passes: false,
+            is_transient: false,
         }
     }
 
     /// Whether there is something to tell that waiting does not change.
     pub(crate) fn is_final(&self) -> bool {
-        self.diverging.is_some() || self.nearest.is_some() || (self.error != 0 && !self.passes)
+        self.diverging.is_some()
+            || self.preferred_read_replica.is_some()
+            || (self.error != 0 && !self.is_transient)
     }
 
     /// Whether the reader is at the end, so that this result holds until the partition reports a change.
@@ -115,58 +117,59 @@ impl LogReadResult {
 
     /// Whether there is more than was read: there was no room for it. What the bucket has yet to give is another
     /// matter.
-    pub(crate) fn is_cut(&self) -> bool {
-        self.visible != NO_NEWS && self.next() < self.readable.end
+    pub(crate) fn has_more(&self) -> bool {
+        self.visible_end != NOT_WATCHED && self.next_offset() < self.readable.end
     }
 
     /// The offset behind what was read.
-    pub(crate) fn next(&self) -> i64 {
-        let last = self.records.chunks().last().and_then(|piece| Batches::new(piece).last());
-        let next = last.and_then(Result::ok).map(|batch| batch.header().next_offset());
-        next.or(self.range_end).unwrap_or(self.readable.start)
+    pub(crate) fn next_offset(&self) -> i64 {
+        let last = self.records.chunks().last().and_then(|chunk| Batches::new(chunk).last());
+        let offset = last.and_then(Result::ok).map(|batch| batch.header().next_offset());
+        offset.or(self.range_end).unwrap_or(self.readable.start)
     }
 
     /// Counts what is about to be sent.
-    pub(crate) fn count(&self, counts: &Counts, is_replica: bool) {
+    pub(crate) fn record_metrics(&self, counters: &ShardCounters, is_replica: bool) {
         if is_replica {
-            counts.copied_from_here.add(self.bytes as u64);
+            counters.replication_sent_bytes.add(self.bytes as u64);
         } else if self.bytes > 0 {
-            let records = self.next().abs_diff(self.readable.start);
-            counts.sent(self.counted_as, self.bytes as u64, records);
-            counts.reads[self.from as usize].one();
+            let records = self.next_offset().abs_diff(self.readable.start);
+            counters.record_sent(self.metrics_slot, self.bytes as u64, records);
+            counters.reads[self.source as usize].inc();
         }
     }
 
-    pub(super) fn take_range(&mut self, range: FileRange) {
-        self.from = ReadFrom::PageCache;
+    pub(super) fn set_range(&mut self, range: FileRange) {
+        self.source = ReadOrigin::PageCache;
         (self.bytes, self.range_end) = (range.remaining(), Some(range.next_offset()));
         self.range = Some(range);
     }
 
     /// Takes what a read gave.
-    pub(crate) fn take(
+    pub(crate) fn set_records(
         &mut self,
         replicas: &ReplicaManager,
         id: PartitionId,
         read: Result<Vec<Bytes>, ReadError>,
     ) {
         match read {
-            Ok(pieces) => {
-                for piece in pieces {
-                    self.bytes += piece.len();
-                    self.records.push(piece);
+            Ok(chunks) => {
+                for chunk in chunks {
+                    self.bytes += chunk.len();
+                    self.records.push(chunk);
                 }
-                if self.slowly.is_some() {
-                    replicas.throttles.leader.spend(&replicas.node, self.bytes);
+                if self.throttle.is_some() {
+                    replicas.throttles.leader.record(&replicas.node, self.bytes);
                 }
             }
             Err(error) => {
                 // Whoever leads next has what is damaged here: clients find it in silence.
-                let passes = error.damaged_from().is_some() && has_others_in_sync(replicas, id);
-                let code = if passes { ErrorCode::KafkaStorageError } else { error.code() };
+                let is_transient =
+                    error.corrupt_segment_base().is_some() && has_in_sync_followers(replicas, id);
+                let code = if is_transient { ErrorCode::KafkaStorageError } else { error.code() };
                 self.error = code.number();
-                if replicas.read_failed(id, &error) {
-                    let hint = error.damaged_from().map(|_| REPAIR_HINT);
+                if replicas.report_read_error(id, &error) {
+                    let hint = error.corrupt_segment_base().map(|_| REPAIR_HINT);
                     tracing::error!(%error, hint, "cannot read a partition");
                 }
                 // Kafka tells offsets with OFFSET_OUT_OF_RANGE as well; clients look at log_start only.
@@ -176,56 +179,56 @@ impl LogReadResult {
     }
 
     /// Reads what the disk has to be waited for.
-    pub(crate) async fn read_cold(
+    pub(crate) async fn read_from_disk(
         &mut self,
         replicas: &ReplicaManager,
         id: PartitionId,
         file: FileRead,
     ) {
-        self.from = ReadFrom::Disk;
+        self.source = ReadOrigin::Disk;
         let read = blocking(&*replicas.node.world.tasks, Pool::Read, move || file.run()).await;
-        self.take(replicas, id, read);
+        self.set_records(replicas, id, read);
     }
 
     /// Takes the result of a remote read. Remote records are committed and stable.
     pub(super) fn take_remote(
         &mut self,
         replicas: &ReplicaManager,
-        tiers: &Tiers,
+        tiers: &TieredStorage,
         id: PartitionId,
-        read: Result<tier::Found, Unread>,
+        read: Result<tier::RemoteRecords, RemoteReadError>,
     ) {
-        self.from = ReadFrom::Bucket;
+        self.source = ReadOrigin::Bucket;
         match read {
-            Ok(tier::Found { pieces, aborted }) => {
-                self.take(replicas, id, Ok(pieces));
+            Ok(tier::RemoteRecords { chunks, aborted }) => {
+                self.set_records(replicas, id, Ok(chunks));
                 self.known_aborted = aborted;
             }
-            Err(Unread::Loading(load)) => {
+            Err(RemoteReadError::Loading(load)) => {
                 self.load = Some(load);
-                self.visible = NO_NEWS;
+                self.visible_end = NOT_WATCHED;
             }
-            Err(Unread::Segment(error)) => self.take(replicas, id, Err(error)),
-            Err(error @ (Unread::Bucket(_) | Unread::Late)) => {
-                tiers.missed(&error);
+            Err(RemoteReadError::Segment(error)) => self.set_records(replicas, id, Err(error)),
+            Err(error @ (RemoteReadError::Bucket(_) | RemoteReadError::TimedOut)) => {
+                tiers.report_missing(&error);
                 // It may pass. Until the Fetch is answered it is tried again.
                 self.error = error.code().number();
-                self.passes = true;
-                self.visible = NO_NEWS;
+                self.is_transient = true;
+                self.visible_end = NOT_WATCHED;
             }
         }
     }
 
     /// What the session needs to know.
-    pub(crate) fn outcome(&self) -> Outcome {
-        Outcome {
+    pub(crate) fn outcome(&self) -> ReadSummary {
+        ReadSummary {
             has_records: self.bytes > 0,
-            had_turn: self.is_first || self.bytes > 0 || self.error != 0,
+            had_turn: self.had_turn || self.bytes > 0 || self.error != 0,
             error: self.error,
             high_watermark: self.high_watermark,
             last_stable_offset: self.last_stable,
             log_start_offset: self.log_start,
-            preferred_read_replica: self.nearest.map_or(-1, |id| id.0),
+            preferred_read_replica: self.preferred_read_replica.map_or(-1, |id| id.0),
             diverging: self.diverging.is_some(),
         }
     }
@@ -246,18 +249,18 @@ impl LogReadResult {
         let Some(search) = self.aborted.take().filter(|_| self.bytes > 0) else {
             return Ok(std::mem::take(&mut self.known_aborted));
         };
-        let search = search.up_to(self.next());
+        let search = search.up_to(self.next_offset());
         let result = if search.is_in_memory() {
             search.run()
         } else {
             blocking(&*replicas.node.world.tasks, Pool::Read, move || search.run()).await
         };
         result.map_err(|error| {
-            if self.id.is_some_and(|id| replicas.read_failed(id, &error)) {
+            if self.id.is_some_and(|id| replicas.report_read_error(id, &error)) {
                 tracing::error!(%error, "cannot read a transaction index");
             }
             // The records are intact, so the consumer should retry.
-            error.damaged_from().map_or(error.code(), |_| ErrorCode::KafkaStorageError)
+            error.corrupt_segment_base().map_or(error.code(), |_| ErrorCode::KafkaStorageError)
         })
     }
 
@@ -265,23 +268,23 @@ impl LogReadResult {
     pub(crate) async fn aborted_batches(
         &mut self,
         replicas: &ReplicaManager,
-    ) -> Result<Aborts, ErrorCode> {
+    ) -> Result<AbortedTransactions, ErrorCode> {
         let all = self.aborted_transactions(replicas).await?.into_iter();
         Ok(all
-            .map(|it| Aborted {
+            .map(|it| AbortedRange {
                 producer_id: it.producer_id,
-                first: it.first_offset,
-                last: it.last_offset,
+                first_offset: it.first_offset,
+                last_offset: it.last_offset,
             })
             .collect())
     }
 
     /// The answer, with the aborted transactions for who wants only what is committed.
-    pub(crate) async fn describe(
+    pub(crate) async fn into_partition_data(
         mut self,
         replicas: &ReplicaManager,
         index: i32,
-        committed: bool,
+        read_committed: bool,
     ) -> PartitionData {
         let aborted = self.aborted_transactions(replicas).await.unwrap_or_else(|code| {
             // Without them, the consumer would take what was aborted for committed.
@@ -295,9 +298,9 @@ impl LogReadResult {
             high_watermark: self.high_watermark,
             last_stable_offset: self.last_stable,
             log_start_offset: self.log_start,
-            preferred_read_replica: self.nearest.map_or(-1, |id| id.0),
+            preferred_read_replica: self.preferred_read_replica.map_or(-1, |id| id.0),
             records: Some(self.records),
-            aborted_transactions: committed.then(|| {
+            aborted_transactions: read_committed.then(|| {
                 aborted
                     .into_iter()
                     .map(|transaction| AbortedTransaction {
@@ -317,7 +320,7 @@ impl LogReadResult {
     }
 }
 
-fn has_others_in_sync(replicas: &ReplicaManager, id: PartitionId) -> bool {
+fn has_in_sync_followers(replicas: &ReplicaManager, id: PartitionId) -> bool {
     let state = replicas.node.state();
     let topic = state.image.topic_by_id(id.topic);
     let partition = topic.and_then(|topic| topic.partition(id.index));

@@ -7,34 +7,34 @@ use tokio::sync::Notify;
 /// Which state the partitions of each shard obey.
 pub(crate) struct AppliedMetadataOffset {
     versions: Vec<AtomicU64>,
-    moved: Notify,
+    advanced: Notify,
 }
 
 impl AppliedMetadataOffset {
     pub(crate) fn new(shards: usize) -> Self {
-        Self { versions: (0..shards).map(|_| AtomicU64::new(0)).collect(), moved: Notify::new() }
+        Self { versions: (0..shards).map(|_| AtomicU64::new(0)).collect(), advanced: Notify::new() }
     }
 
     /// A shard obeys this version.
     pub(crate) fn set(&self, shard: usize, version: u64) {
         self.versions[shard].store(version, Ordering::Release);
-        self.moved.notify_waiters();
+        self.advanced.notify_waiters();
     }
 
     /// The version that all shards obey, or a later one.
     pub(crate) fn lowest(&self) -> u64 {
-        let versions = self.versions.iter().map(|one| one.load(Ordering::Acquire));
+        let versions = self.versions.iter().map(|it| it.load(Ordering::Acquire));
         versions.min().unwrap_or(0)
     }
 
     /// Completes when all shards obey `version` or a later one.
-    pub(crate) async fn reached(&self, version: u64) {
+    pub(crate) async fn wait_for(&self, version: u64) {
         loop {
-            let moved = self.moved.notified();
+            let notified = self.advanced.notified();
             if self.lowest() >= version {
                 return;
             }
-            moved.await;
+            notified.await;
         }
     }
 }

@@ -10,52 +10,56 @@ const BYTES_MAX: usize = 1 << 20;
 
 /// Decisions without a gap between them, the oldest in front.
 #[derive(Default)]
-pub(crate) struct Recent(Mutex<Kept>);
+pub(crate) struct RecentDecisions(Mutex<Inner>);
 
 #[derive(Default)]
-struct Kept {
+struct Inner {
     entries: VecDeque<(u64, Bytes)>,
     bytes: usize,
 }
 
-impl Recent {
+impl RecentDecisions {
     /// Keeps the records that made `version`; one that is known already changes nothing.
     pub(crate) fn push(&self, version: u64, records: &[u8]) {
-        let mut kept = self.kept();
-        match kept.entries.back() {
+        let mut inner = self.lock();
+        match inner.entries.back() {
             Some((last, _)) if version <= *last => return,
-            Some((last, _)) if version > last + 1 => *kept = Kept::default(),
+            Some((last, _)) if version > last + 1 => *inner = Inner::default(),
             _ => {}
         }
         // Of its own: a slice would keep the whole message alive that it came in.
-        kept.entries.push_back((version, Bytes::copy_from_slice(records)));
-        kept.bytes += records.len();
-        while kept.bytes > BYTES_MAX
-            && let Some((_, oldest)) = kept.entries.pop_front()
+        inner.entries.push_back((version, Bytes::copy_from_slice(records)));
+        inner.bytes += records.len();
+        while inner.bytes > BYTES_MAX
+            && let Some((_, oldest)) = inner.entries.pop_front()
         {
-            kept.bytes -= oldest.len();
+            inner.bytes -= oldest.len();
         }
     }
 
     /// What was decided behind `version`: the first decision, and more as long as `bytes_max` allows.
     /// `None` if it is not kept any more, or not known yet.
-    pub(crate) fn behind(&self, version: u64, bytes_max: usize) -> Option<Vec<(u64, Bytes)>> {
-        let kept = self.kept();
-        let (oldest, _) = kept.entries.front()?;
+    pub(crate) fn entries_after(
+        &self,
+        version: u64,
+        bytes_max: usize,
+    ) -> Option<Vec<(u64, Bytes)>> {
+        let inner = self.lock();
+        let (oldest, _) = inner.entries.front()?;
         let skipped = usize::try_from((version + 1).checked_sub(*oldest)?).ok()?;
-        let mut left = bytes_max;
-        let mut behind = Vec::new();
-        for (version, records) in kept.entries.iter().skip(skipped) {
-            if !behind.is_empty() && records.len() > left {
+        let mut remaining = bytes_max;
+        let mut entries = Vec::new();
+        for (version, records) in inner.entries.iter().skip(skipped) {
+            if !entries.is_empty() && records.len() > remaining {
                 break;
             }
-            left = left.saturating_sub(records.len());
-            behind.push((*version, records.clone()));
+            remaining = remaining.saturating_sub(records.len());
+            entries.push((*version, records.clone()));
         }
-        (!behind.is_empty()).then_some(behind)
+        (!entries.is_empty()).then_some(entries)
     }
 
-    fn kept(&self) -> MutexGuard<'_, Kept> {
+    fn lock(&self) -> MutexGuard<'_, Inner> {
         // Whoever panicked in between left entries that are all true.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -63,16 +67,16 @@ impl Recent {
 
 #[cfg(test)]
 mod tests {
-    use super::{BYTES_MAX, Recent};
+    use super::{BYTES_MAX, RecentDecisions};
 
-    fn versions(recent: &Recent, behind: u64, bytes_max: usize) -> Option<Vec<u64>> {
-        let entries = recent.behind(behind, bytes_max)?;
+    fn versions(recent: &RecentDecisions, after: u64, bytes_max: usize) -> Option<Vec<u64>> {
+        let entries = recent.entries_after(after, bytes_max)?;
         Some(entries.into_iter().map(|(version, _)| version).collect())
     }
 
     #[test]
-    fn gives_what_is_behind_a_version() {
-        let recent = Recent::default();
+    fn returns_the_entries_after_a_version() {
+        let recent = RecentDecisions::default();
         assert_eq!(versions(&recent, 0, 100), None);
         (5..9).for_each(|version| recent.push(version, &[0; 10]));
         assert_eq!(versions(&recent, 3, 100), None, "4 is not kept");
@@ -85,8 +89,8 @@ mod tests {
     }
 
     #[test]
-    fn what_is_known_changes_nothing_and_a_gap_begins_anew() {
-        let recent = Recent::default();
+    fn duplicates_are_ignored_and_a_gap_resets_the_buffer() {
+        let recent = RecentDecisions::default();
         (1..5).for_each(|version| recent.push(version, &[0; 10]));
         recent.push(2, &[0; 10]);
         assert_eq!(versions(&recent, 0, 100), Some(vec![1, 2, 3, 4]));
@@ -96,8 +100,8 @@ mod tests {
     }
 
     #[test]
-    fn keeps_no_more_than_its_bound() {
-        let recent = Recent::default();
+    fn buffer_stays_within_its_size_limit() {
+        let recent = RecentDecisions::default();
         (1..11).for_each(|version| recent.push(version, &vec![0; BYTES_MAX / 4]));
         assert_eq!(versions(&recent, 6, BYTES_MAX), Some(vec![7, 8, 9, 10]));
         assert_eq!(versions(&recent, 5, BYTES_MAX), None);

@@ -43,7 +43,7 @@ impl State {
         for record in records {
             self.image.apply(record);
         }
-        if records.iter().any(concerns_brokers) {
+        if records.iter().any(is_broker_config) {
             self.settings = dynamic_settings(&self.settings, &self.image, node);
         }
         self.version += 1;
@@ -63,7 +63,7 @@ impl State {
         mut snapshot: Bytes,
         node: BrokerId,
     ) -> Result<(), RecordsError> {
-        let version = snapshot.try_get_u64().map_err(|_| RecordsError::Cut)?;
+        let version = snapshot.try_get_u64().map_err(|_| RecordsError::Truncated)?;
         let records = decode_records(&snapshot)?;
         self.image = Image::default();
         self.apply(&records, node);
@@ -80,17 +80,17 @@ pub(crate) enum RecordsError {
     #[error("cannot decode a metadata record: {0}; hint: run a newer version of klamm")]
     Record(#[from] DecodeRecordError),
     #[error("a metadata entry is truncated")]
-    Cut,
+    Truncated,
 }
 
 /// Records lie in an entry as length and bytes.
 pub(crate) fn encode_records(records: &[Record], out: &mut Vec<u8>) {
     for record in records {
-        let at = out.len();
+        let start = out.len();
         out.extend_from_slice(&[0; 4]);
         record.encode(out);
-        let length = u32::try_from(out.len() - at - 4).expect("a record is far below 4 GiB");
-        out[at..at + 4].copy_from_slice(&length.to_be_bytes());
+        let length = u32::try_from(out.len() - start - 4).expect("a record is far below 4 GiB");
+        out[start..start + 4].copy_from_slice(&length.to_be_bytes());
     }
 }
 
@@ -98,16 +98,16 @@ pub(crate) fn encode_records(records: &[Record], out: &mut Vec<u8>) {
 pub(crate) fn decode_records(mut entry: &[u8]) -> Result<Vec<Record>, RecordsError> {
     let mut records = Vec::new();
     while !entry.is_empty() {
-        let (length, rest) = entry.split_first_chunk::<4>().ok_or(RecordsError::Cut)?;
+        let (length, rest) = entry.split_first_chunk::<4>().ok_or(RecordsError::Truncated)?;
         let length = u32::from_be_bytes(*length) as usize;
-        let (record, rest) = rest.split_at_checked(length).ok_or(RecordsError::Cut)?;
+        let (record, rest) = rest.split_at_checked(length).ok_or(RecordsError::Truncated)?;
         records.push(Record::decode(record)?);
         entry = rest;
     }
     Ok(records)
 }
 
-fn concerns_brokers(record: &Record) -> bool {
+fn is_broker_config(record: &Record) -> bool {
     matches!(record, Record::Config { resource: Resource::Broker(_) | Resource::AllBrokers, .. })
 }
 
@@ -119,7 +119,7 @@ fn dynamic_settings(settings: &Settings, image: &Image, node: BrokerId) -> Setti
     let dynamic = settings.with_dynamic((*cluster).clone(), (*broker).clone());
     let dynamic = dynamic.or_else(|error| {
         tracing::error!(%error, "ignoring an invalid dynamic broker setting");
-        settings.with_known_dynamic(&cluster, &broker)
+        settings.with_dynamic_lenient(&cluster, &broker)
     });
     dynamic.unwrap_or_else(|error| {
         tracing::error!(%error, "ignoring all dynamic broker settings");

@@ -15,54 +15,54 @@ const UNKNOWN: &str = "unknown";
 
 /// A name and a version.
 type Software = (Arc<str>, Arc<str>);
-type ConnectionQuotas = BTreeMap<Software, usize>;
+type ConnectionCounts = BTreeMap<Software, usize>;
 
 /// Connections whose clients have said what they run.
 #[derive(Default)]
-pub(crate) struct Clients(Arc<Mutex<ConnectionQuotas>>);
+pub(crate) struct ClientCounts(Arc<Mutex<ConnectionCounts>>);
 
 /// One of them, until this is dropped.
-pub(crate) struct Client {
-    all: Arc<Mutex<ConnectionQuotas>>,
-    counted_as: Software,
+pub(crate) struct ClientGuard {
+    counts: Arc<Mutex<ConnectionCounts>>,
+    label: Software,
 }
 
-impl Clients {
+impl ClientCounts {
     /// A client has said it.
-    pub(crate) fn enter(&self, name: &str, version: &str) -> Client {
-        let mut known = locked(&self.0);
-        let own = software(name, version);
+    pub(crate) fn register(&self, name: &str, version: &str) -> ClientGuard {
+        let mut counts = lock(&self.0);
+        let key = software(name, version);
         let is_short = name.len().max(version.len()) <= TEXT_MAX;
-        let has_place = is_short && (known.len() < SOFTWARE_MAX || known.contains_key(&own));
-        let counted_as = if has_place { own } else { software(OTHERS, OTHERS) };
-        *known.entry(counted_as.clone()).or_default() += 1;
-        drop(known);
-        Client { all: Arc::clone(&self.0), counted_as }
+        let has_label = is_short && (counts.len() < SOFTWARE_MAX || counts.contains_key(&key));
+        let label = if has_label { key } else { software(OTHERS, OTHERS) };
+        *counts.entry(label.clone()).or_default() += 1;
+        drop(counts);
+        ClientGuard { counts: Arc::clone(&self.0), label }
     }
 
     /// The connections of those who have.
-    pub(crate) fn entered(&self) -> ConnectionQuotas {
-        locked(&self.0).clone()
+    pub(crate) fn registered(&self) -> ConnectionCounts {
+        lock(&self.0).clone()
     }
 
     /// All connections that are `open`, by what their clients run.
-    pub(crate) fn of(&self, open: usize) -> ConnectionQuotas {
-        let mut all = self.entered();
-        let silent = open.saturating_sub(all.values().sum());
-        if silent > 0 {
-            *all.entry(software(UNKNOWN, UNKNOWN)).or_default() += silent;
+    pub(crate) fn with_unknown(&self, open: usize) -> ConnectionCounts {
+        let mut counts = self.registered();
+        let unidentified = open.saturating_sub(counts.values().sum());
+        if unidentified > 0 {
+            *counts.entry(software(UNKNOWN, UNKNOWN)).or_default() += unidentified;
         }
-        all
+        counts
     }
 }
 
-impl Drop for Client {
+impl Drop for ClientGuard {
     fn drop(&mut self) {
-        let mut known = locked(&self.all);
-        if let Some(count) = known.get_mut(&self.counted_as) {
+        let mut counts = lock(&self.counts);
+        if let Some(count) = counts.get_mut(&self.label) {
             *count -= 1;
             if *count == 0 {
-                known.remove(&self.counted_as);
+                counts.remove(&self.label);
             }
         }
     }
@@ -72,7 +72,7 @@ fn software(name: &str, version: &str) -> Software {
     (name.into(), version.into())
 }
 
-fn locked(connections: &Mutex<ConnectionQuotas>) -> MutexGuard<'_, ConnectionQuotas> {
+fn lock(connections: &Mutex<ConnectionCounts>) -> MutexGuard<'_, ConnectionCounts> {
     // Whoever panicked in between left counts that are whole.
     connections.lock().unwrap_or_else(PoisonError::into_inner)
 }
@@ -82,25 +82,25 @@ mod tests {
     use super::*;
 
     #[test]
-    fn clients_beyond_the_bound_are_counted_together() {
-        let clients = Clients::default();
-        let first = clients.enter("java", "4.4.0");
-        let _long = clients.enter(&"x".repeat(TEXT_MAX + 1), "1");
-        let many: Vec<Client> =
-            (0..1000).map(|version| clients.enter("java", &version.to_string())).collect();
-        let told = clients.of(1010);
-        assert_eq!(told.len(), SOFTWARE_MAX + 1, "and those that say nothing");
-        assert_eq!(told[&software("java", "4.4.0")], 1);
-        assert_eq!(told[&software(UNKNOWN, UNKNOWN)], 8);
-        assert_eq!(told.values().sum::<usize>(), 1010);
+    fn clients_beyond_the_label_limit_are_combined() {
+        let clients = ClientCounts::default();
+        let first = clients.register("java", "4.4.0");
+        let _long = clients.register(&"x".repeat(TEXT_MAX + 1), "1");
+        let many: Vec<ClientGuard> =
+            (0..1000).map(|version| clients.register("java", &version.to_string())).collect();
+        let counts = clients.with_unknown(1010);
+        assert_eq!(counts.len(), SOFTWARE_MAX + 1, "and those that say nothing");
+        assert_eq!(counts[&software("java", "4.4.0")], 1);
+        assert_eq!(counts[&software(UNKNOWN, UNKNOWN)], 8);
+        assert_eq!(counts.values().sum::<usize>(), 1010);
         drop((first, many));
-        assert_eq!(clients.of(1), BTreeMap::from([(software(OTHERS, OTHERS), 1)]));
+        assert_eq!(clients.with_unknown(1), BTreeMap::from([(software(OTHERS, OTHERS), 1)]));
     }
 
     #[test]
-    fn who_is_called_unknown_is_one_of_them() {
-        let clients = Clients::default();
-        let _one = clients.enter(UNKNOWN, UNKNOWN);
-        assert_eq!(clients.of(3), BTreeMap::from([(software(UNKNOWN, UNKNOWN), 3)]));
+    fn client_named_unknown_is_counted_with_unidentified_ones() {
+        let clients = ClientCounts::default();
+        let _client = clients.register(UNKNOWN, UNKNOWN);
+        assert_eq!(clients.with_unknown(3), BTreeMap::from([(software(UNKNOWN, UNKNOWN), 3)]));
     }
 }

@@ -4,7 +4,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use collectors::{Histogram, Observed};
+use collectors::{Histogram, HistogramSnapshot};
 use wire::ApiKey;
 
 /// Counts what happens, since the start.
@@ -12,11 +12,11 @@ use wire::ApiKey;
 pub(crate) struct Counter(AtomicU64);
 
 impl Counter {
-    pub(crate) fn add(&self, more: u64) {
-        self.0.fetch_add(more, Ordering::Relaxed);
+    pub(crate) fn add(&self, amount: u64) {
+        self.0.fetch_add(amount, Ordering::Relaxed);
     }
 
-    pub(crate) fn one(&self) {
+    pub(crate) fn inc(&self) {
         self.add(1);
     }
 
@@ -31,13 +31,13 @@ impl Counter {
 
 /// Counts who is somewhere now.
 #[derive(Debug, Default)]
-pub(crate) struct Present(AtomicU64);
+pub(crate) struct Gauge(AtomicU64);
 
-impl Present {
+impl Gauge {
     /// One more, until what this gives is dropped.
-    pub(crate) fn enter(&self) -> Stay<'_> {
+    pub(crate) fn enter(&self) -> GaugeGuard<'_> {
         self.0.fetch_add(1, Ordering::Relaxed);
-        Stay(self)
+        GaugeGuard(self)
     }
 
     pub(crate) fn get(&self) -> u64 {
@@ -46,9 +46,9 @@ impl Present {
 }
 
 /// Counts one less when it is dropped.
-pub(crate) struct Stay<'a>(&'a Present);
+pub(crate) struct GaugeGuard<'a>(&'a Gauge);
 
-impl Drop for Stay<'_> {
+impl Drop for GaugeGuard<'_> {
     fn drop(&mut self) {
         self.0.0.fetch_sub(1, Ordering::Relaxed);
     }
@@ -56,7 +56,7 @@ impl Drop for Stay<'_> {
 
 /// What kind of failure a request ended with; the later ones are worse.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Failure {
+pub(crate) enum FailureClass {
     /// It was not read, and its connection ended: its bytes make no sense, or its API or version is not served there.
     Unreadable,
     /// The client is to try again, here or elsewhere.
@@ -67,7 +67,7 @@ pub(crate) enum Failure {
     Failed,
 }
 
-impl Failure {
+impl FailureClass {
     pub(crate) const ALL: [Self; 4] =
         [Self::Unreadable, Self::Retriable, Self::Refused, Self::Failed];
 
@@ -84,47 +84,47 @@ impl Failure {
 
 /// Where records were that consumers have read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ReadFrom {
+pub(crate) enum ReadOrigin {
     Memory,
     PageCache,
     Disk,
     Bucket,
 }
 
-impl ReadFrom {
+impl ReadOrigin {
     /// How labels name them, in their order.
     pub(crate) const NAMES: [&str; 4] = ["memory", "page_cache", "disk", "bucket"];
 }
 
 /// What one shard counts. The alignment keeps others out of its cache lines.
 #[repr(align(128))]
-pub(crate) struct Counts {
-    pub(crate) requests: Requests,
+pub(crate) struct ShardCounters {
+    pub(crate) requests: RequestCounters,
     pub(crate) share: super::ShareCounts,
     /// Fetches that wait for records.
-    pub(crate) fetching: Present,
+    pub(crate) waiting_fetches: Gauge,
     /// Produces that wait until they are committed.
-    pub(crate) producing: Present,
+    pub(crate) waiting_produces: Gauge,
     /// Bytes that were copied from other brokers.
-    pub(crate) copied_to_here: Counter,
+    pub(crate) replication_received_bytes: Counter,
     /// Bytes that other brokers were sent.
-    pub(crate) copied_from_here: Counter,
+    pub(crate) replication_sent_bytes: Counter,
     /// Answers to consumers, by [`ReadFrom`].
-    pub(crate) reads: [Counter; ReadFrom::NAMES.len()],
+    pub(crate) reads: [Counter; ReadOrigin::NAMES.len()],
     /// By [`super::Topics::counted_as`].
-    topics: Box<[Traffic]>,
+    topics: Box<[TopicTraffic]>,
 }
 
 /// What clients write to a topic, and read.
 #[derive(Debug, Default)]
-pub(crate) struct Traffic {
+pub(crate) struct TopicTraffic {
     pub(crate) received_bytes: Counter,
     pub(crate) received_records: Counter,
     pub(crate) sent_bytes: Counter,
     pub(crate) sent_records: Counter,
 }
 
-impl Traffic {
+impl TopicTraffic {
     /// Begins anew, for another topic.
     pub(crate) fn clear(&self) {
         let Self { received_bytes, received_records, sent_bytes, sent_records } = self;
@@ -134,81 +134,81 @@ impl Traffic {
     }
 }
 
-impl Counts {
+impl ShardCounters {
     /// With counters for so many topics.
     pub(crate) fn new(topics: usize) -> Self {
         Self {
-            requests: Requests::new(),
+            requests: RequestCounters::new(),
             share: super::ShareCounts::default(),
-            fetching: Present::default(),
-            producing: Present::default(),
-            copied_to_here: Counter::default(),
-            copied_from_here: Counter::default(),
+            waiting_fetches: Gauge::default(),
+            waiting_produces: Gauge::default(),
+            replication_received_bytes: Counter::default(),
+            replication_sent_bytes: Counter::default(),
             reads: Default::default(),
-            topics: (0..topics).map(|_| Traffic::default()).collect(),
+            topics: (0..topics).map(|_| TopicTraffic::default()).collect(),
         }
     }
 
     /// Clients have written to a topic.
-    pub(crate) fn received(&self, counted_as: usize, bytes: u64, records: u64) {
-        self.topics[counted_as].received_bytes.add(bytes);
-        self.topics[counted_as].received_records.add(records);
+    pub(crate) fn record_received(&self, slot: usize, bytes: u64, records: u64) {
+        self.topics[slot].received_bytes.add(bytes);
+        self.topics[slot].received_records.add(records);
     }
 
     /// They have read from it.
-    pub(crate) fn sent(&self, counted_as: usize, bytes: u64, records: u64) {
-        self.topics[counted_as].sent_bytes.add(bytes);
-        self.topics[counted_as].sent_records.add(records);
+    pub(crate) fn record_sent(&self, slot: usize, bytes: u64, records: u64) {
+        self.topics[slot].sent_bytes.add(bytes);
+        self.topics[slot].sent_records.add(records);
     }
 
-    pub(crate) fn topic(&self, counted_as: usize) -> &Traffic {
-        &self.topics[counted_as]
+    pub(crate) fn topic(&self, slot: usize) -> &TopicTraffic {
+        &self.topics[slot]
     }
 }
 
 /// Requests, by API.
-pub(crate) struct Requests(Box<[Api]>);
+pub(crate) struct RequestCounters(Box<[ApiCounters]>);
 
 #[derive(Debug, Default)]
-struct Api {
-    asked: Counter,
-    failures: [Counter; Failure::ALL.len()],
-    took: Histogram,
+struct ApiCounters {
+    count: Counter,
+    failures: [Counter; FailureClass::ALL.len()],
+    duration: Histogram,
 }
 
-impl Requests {
+impl RequestCounters {
     fn new() -> Self {
-        Self(ApiKey::ALL.iter().map(|_| Api::default()).collect())
+        Self(ApiKey::ALL.iter().map(|_| ApiCounters::default()).collect())
     }
 
-    fn of(&self, key: ApiKey) -> &Api {
+    fn api(&self, key: ApiKey) -> &ApiCounters {
         &self.0[ApiKey::ALL.binary_search(&key).expect("all keys are there, in order")]
     }
 
     /// A request's header was read.
-    pub(crate) fn asked(&self, key: ApiKey) {
-        self.of(key).asked.one();
+    pub(crate) fn record_request(&self, key: ApiKey) {
+        self.api(key).count.inc();
     }
 
     /// A request has failed.
-    pub(crate) fn failed(&self, key: ApiKey, failure: Failure) {
-        self.of(key).failures[failure as usize].one();
+    pub(crate) fn record_failure(&self, key: ApiKey, failure: FailureClass) {
+        self.api(key).failures[failure as usize].inc();
     }
 
     /// A request was carried out in this time.
-    pub(crate) fn took(&self, key: ApiKey, time: Duration) {
-        self.of(key).took.observe(time);
+    pub(crate) fn record_duration(&self, key: ApiKey, duration: Duration) {
+        self.api(key).duration.observe(duration);
     }
 
     pub(crate) fn count(&self, key: ApiKey) -> u64 {
-        self.of(key).asked.get()
+        self.api(key).count.get()
     }
 
-    pub(crate) fn failures(&self, key: ApiKey, failure: Failure) -> u64 {
-        self.of(key).failures[failure as usize].get()
+    pub(crate) fn failures(&self, key: ApiKey, failure: FailureClass) -> u64 {
+        self.api(key).failures[failure as usize].get()
     }
 
-    pub(crate) fn times(&self, key: ApiKey) -> Observed {
-        self.of(key).took.read()
+    pub(crate) fn durations(&self, key: ApiKey) -> HistogramSnapshot {
+        self.api(key).duration.read()
     }
 }

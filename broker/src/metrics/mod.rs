@@ -9,32 +9,32 @@ mod topics;
 use config::BrokerConfig;
 use world::Clock;
 
-use self::clients::Clients;
-use self::flushes::Flushes;
-use self::topics::Topics;
+use self::clients::ClientCounts;
+use self::flushes::FlushMetrics;
+use self::topics::TopicSlots;
 
-pub(crate) use self::clients::Client;
-pub(crate) use self::counts::{Counter, Counts, Failure, ReadFrom};
+pub(crate) use self::clients::ClientGuard;
+pub(crate) use self::counts::{Counter, FailureClass, ReadOrigin, ShardCounters};
 pub(crate) use self::share::ShareCounts;
 pub(crate) use self::topics::OTHERS;
 
 /// What is counted, for all shards.
 pub(crate) struct Metrics {
-    pub(crate) shards: Vec<Counts>,
-    pub(crate) topics: Topics,
+    pub(crate) shards: Vec<ShardCounters>,
+    pub(crate) topics: TopicSlots,
     /// By name and version of their software.
-    pub(crate) clients: Clients,
+    pub(crate) clients: ClientCounts,
     /// By their ids and what they have asked.
-    pub(crate) old_clients: Clients,
-    pub(crate) flushes: Flushes,
-    pub(crate) compaction: Compaction,
+    pub(crate) old_clients: ClientCounts,
+    pub(crate) flushes: FlushMetrics,
+    pub(crate) compaction: CompactionMetrics,
     /// When the process began, by the wall clock.
     pub(crate) started_ms: i64,
 }
 
 /// What became of logs that were compacted on this disk.
 #[derive(Default)]
-pub(crate) struct Compaction {
+pub(crate) struct CompactionMetrics {
     /// What they had.
     pub(crate) read_bytes: Counter,
     /// What they have in its place.
@@ -48,28 +48,28 @@ impl Metrics {
         let age_ms = i64::try_from(clock.tick().as_millis()).unwrap_or(0);
         Self {
             // One more for all others.
-            shards: (0..shards).map(|_| Counts::new(topics_max + 1)).collect(),
-            topics: Topics::new(topics_max),
-            clients: Clients::default(),
-            old_clients: Clients::default(),
-            flushes: Flushes::default(),
-            compaction: Compaction::default(),
+            shards: (0..shards).map(|_| ShardCounters::new(topics_max + 1)).collect(),
+            topics: TopicSlots::new(topics_max),
+            clients: ClientCounts::default(),
+            old_clients: ClientCounts::default(),
+            flushes: FlushMetrics::default(),
+            compaction: CompactionMetrics::default(),
             started_ms: clock.wall_ms() - age_ms,
         }
     }
 
     /// What a shard counts.
-    pub(crate) fn of(&self, shard: usize) -> &Counts {
+    pub(crate) fn shard(&self, shard: usize) -> &ShardCounters {
         &self.shards[shard]
     }
 
     /// A topic was deleted: its counters are for others, unless one of its name `exists` again.
     pub(crate) fn topic_deleted(&self, topic: &str, exists: impl FnOnce() -> bool) {
-        self.topics.deleted(topic, &self.shards, exists);
+        self.topics.release(topic, &self.shards, exists);
     }
 
     /// What all shards have counted, of one thing.
-    pub(crate) fn sum(&self, of: impl Fn(&Counts) -> u64) -> u64 {
-        self.shards.iter().map(of).sum()
+    pub(crate) fn sum(&self, counter: impl Fn(&ShardCounters) -> u64) -> u64 {
+        self.shards.iter().map(counter).sum()
     }
 }

@@ -24,19 +24,19 @@ use wire::ApiKey;
 use world::clock::LocalFuture;
 use world::{Clock, Stream, watch};
 
-use super::frames::{Frame, FrameBytesMax, FrameError, Frames};
+use super::frames::{Frame, FrameBytesMax, FrameError, FrameReader};
 use super::output::Output;
 use super::{FrameBuffers, NextRequest};
-use crate::memory::{Governor, Grant};
+use crate::memory::{MemoryPermit, MemoryPool};
 
 /// Who sends so many bytes of records a second is never too slow.
-const SLOWEST: u32 = 16 << 10;
+const MIN_PRODUCE_RATE: u32 = 16 << 10;
 /// The same of other requests. They are small, and share a part of the memory budget with all heartbeats and fetches: few
 /// that are announced as large, and come in a trickle, would hold it for hours.
-const SLOWEST_OTHERS: u32 = 256 << 10;
+const MIN_OTHER_RATE: u32 = 256 << 10;
 /// These wait for other members, for as long as those may take. What they have brought is their group's by then, and
 /// counted there: the part of the memory budget that they came in with is for the requests of those that they wait for.
-const TAKEN_IN: [i16; 2] = [ApiKey::JoinGroup as i16, ApiKey::SyncGroup as i16];
+const RELEASES_MEMORY_EARLY: [i16; 2] = [ApiKey::JoinGroup as i16, ApiKey::SyncGroup as i16];
 
 /// APIs whose handlers queue their work in order, so that consecutive requests can wait for disks and replicas together.
 const PIPELINED: [i16; 5] = [
@@ -54,7 +54,7 @@ pub(crate) enum Reply {
     /// The same, with an empty piece in the place of each file range.
     SendFiles(Vec<Bytes>, Vec<storage::FileRange>, Arc<dyn world::tasks::Tasks>),
     /// No response at all (acks=0).
-    Silent,
+    NoResponse,
     /// The connection must end: the reason is logged.
     Close(String),
     /// As if nobody had listened, because of this.
@@ -84,7 +84,7 @@ pub(crate) struct Limits {
 
 /// Why a connection ended.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum End {
+pub(crate) enum CloseReason {
     #[error("closed by the client")]
     Client,
     #[error("not authenticated")]
@@ -96,7 +96,7 @@ pub(crate) enum End {
     #[error("timed out reading a request")]
     SlowFrame,
     #[error("{0}")]
-    Refused(String),
+    Rejected(String),
     #[error("{0}")]
     Reset(String),
     #[error("bad frame: {0}")]
@@ -109,51 +109,51 @@ pub(crate) enum End {
 pub(crate) type Placement = Box<dyn FnMut(i16, &[u8]) -> Option<usize>>;
 
 /// A connection between two shards. No request is running, and all responses are sent.
-pub(crate) struct Moving {
+pub(crate) struct Migration {
     pub(crate) shard: usize,
     pub(crate) stream: Box<dyn Stream>,
-    pub(crate) unread: BytesMut,
+    pub(crate) buffered: BytesMut,
 }
 
 struct Connection<F> {
     placement: Option<Placement>,
-    moves_to: Option<usize>,
+    target_shard: Option<usize>,
     stream: Box<dyn Stream>,
-    scratch: Rc<RefCell<FrameBuffers>>,
-    frames: Frames,
-    running: FuturesOrdered<LocalFuture<(Reply, Option<Grant>)>>,
+    buffers: Rc<RefCell<FrameBuffers>>,
+    frames: FrameReader,
+    running: FuturesOrdered<LocalFuture<(Reply, Option<MemoryPermit>)>>,
     /// The API of the running requests, if more of them may start.
     pipelined: Option<i16>,
     /// Requests that wait for the running ones. They are read, so that it shows when the client leaves.
-    held: VecDeque<Frame>,
+    queued: VecDeque<Frame>,
     output: Output,
     /// Nothing was answered yet. Clients take the end of such a connection for an answer: it speaks TLS, or does not. So it
     /// is reset, unless the end is meant for this client.
-    is_new: bool,
+    awaits_first_response: bool,
     start: F,
     limits: Limits,
     /// Nothing more is read: answer what runs, then end.
     draining: bool,
     /// The client has closed its side.
-    left: bool,
-    active_at: Duration,
+    is_peer_closed: bool,
+    last_active_at: Duration,
     /// The client owes the rest of a frame: by when more is to come, and what there is. What was announced of it has its
     /// part of the memory budget, whatever else runs.
-    frame_due: Option<(Duration, usize)>,
+    frame_deadline: Option<(Duration, usize)>,
     muted_until: Rc<Cell<Duration>>,
     unmute: Option<LocalFuture<()>>,
     next_request: Rc<NextRequest>,
 }
 
 /// A connection that has been accepted, and what it may use.
-pub(crate) struct Accepted {
+pub(crate) struct AcceptedConnection {
     pub(crate) stream: Box<dyn Stream>,
     /// What another shard has read from the stream already.
-    pub(crate) unread: BytesMut,
+    pub(crate) buffered: BytesMut,
     pub(crate) placement: Option<Placement>,
-    pub(crate) governor: Governor,
+    pub(crate) request_memory: MemoryPool,
     /// Shared by the connections of a shard.
-    pub(crate) scratch: Rc<RefCell<FrameBuffers>>,
+    pub(crate) buffers: Rc<RefCell<FrameBuffers>>,
     pub(crate) limits: Limits,
     /// Becomes `true` when the broker stops: what runs is answered, nothing more is read.
     pub(crate) stopping: watch::Receiver<bool>,
@@ -163,16 +163,20 @@ pub(crate) struct Accepted {
 }
 
 /// Serves one connection until it ends or is to move.
-pub(crate) async fn serve<F>(accepted: Accepted, clock: &dyn Clock, start: F) -> Result<Moving, End>
+pub(crate) async fn serve<F>(
+    accepted: AcceptedConnection,
+    clock: &dyn Clock,
+    start: F,
+) -> Result<Migration, CloseReason>
 where
     F: Fn(BytesMut) -> LocalFuture<Reply>,
 {
-    let Accepted {
+    let AcceptedConnection {
         stream,
-        unread,
+        buffered,
         placement,
-        governor,
-        scratch,
+        request_memory,
+        buffers,
         limits,
         mut stopping,
         muted_until,
@@ -180,94 +184,104 @@ where
     } = accepted;
     let mut connection = Connection {
         placement,
-        moves_to: None,
+        target_shard: None,
         stream,
-        scratch,
-        frames: Frames::new(governor, Rc::clone(&limits.frame_bytes_max), unread),
+        buffers,
+        frames: FrameReader::new(request_memory, Rc::clone(&limits.frame_bytes_max), buffered),
         running: FuturesOrdered::new(),
         pipelined: None,
-        held: VecDeque::new(),
+        queued: VecDeque::new(),
         output: Output::default(),
-        is_new: true,
+        awaits_first_response: true,
         start,
         limits,
         draining: false,
-        left: false,
-        active_at: clock.tick(),
-        frame_due: None,
+        is_peer_closed: false,
+        last_active_at: clock.tick(),
+        frame_deadline: None,
         muted_until,
         unmute: None,
         next_request,
     };
-    connection.stream.reset_when_dropped(true);
+    connection.stream.set_reset_on_close(true);
     let mut timer = clock.sleep(connection.limits.frame_time_max);
     let mut linger = None;
     let mut stop = Box::pin(async move {
         until_true(&mut stopping).await;
     });
-    let end = poll_fn(|cx| {
+    let result = poll_fn(|cx| {
         if !connection.draining && stop.as_mut().poll(cx).is_ready() {
             connection.draining = true;
         }
-        if let Poll::Ready(end) = connection.poll(clock, cx) {
-            return Poll::Ready(end);
+        if let Poll::Ready(result) = connection.poll(clock, cx) {
+            return Poll::Ready(result);
         }
-        if connection.left {
+        if connection.is_peer_closed {
             let linger = linger.get_or_insert_with(|| clock.sleep(connection.limits.linger_max));
             if linger.as_mut().poll(cx).is_ready() {
-                return Poll::Ready(Err(End::Client));
+                return Poll::Ready(Err(CloseReason::Client));
             }
         }
         while timer.as_mut().poll(cx).is_ready() {
-            if let Some(end) = connection.overdue(clock.tick()) {
-                return Poll::Ready(Err(end));
+            if let Some(result) = connection.check_timeouts(clock.tick()) {
+                return Poll::Ready(Err(result));
             }
             timer = clock.sleep(connection.limits.frame_time_max);
         }
         Poll::Pending
     })
     .await;
-    if matches!(end, Err(End::Idle | End::SlowFrame | End::Refused(_) | End::Frame(_))) {
-        connection.stream.reset_when_dropped(false);
+    if matches!(
+        result,
+        Err(CloseReason::Idle
+            | CloseReason::SlowFrame
+            | CloseReason::Rejected(_)
+            | CloseReason::Frame(_))
+    ) {
+        connection.stream.set_reset_on_close(false);
     }
-    let Connection { stream, frames, held, .. } = connection;
-    end.map(|shard| Moving { shard, stream, unread: frames.unread(held) })
+    let Connection { stream, frames, queued, .. } = connection;
+    result.map(|shard| Migration { shard, stream, buffered: frames.into_buffered(queued) })
 }
 
 impl<F> Connection<F>
 where
     F: Fn(BytesMut) -> LocalFuture<Reply>,
 {
-    fn poll(&mut self, clock: &dyn Clock, cx: &mut Context<'_>) -> Poll<Result<usize, End>> {
+    fn poll(
+        &mut self,
+        clock: &dyn Clock,
+        cx: &mut Context<'_>,
+    ) -> Poll<Result<usize, CloseReason>> {
         loop {
             let read = match self.poll_read(clock, cx) {
                 Ok(read) => read,
-                Err(end) => return Poll::Ready(Err(end)),
+                Err(reason) => return Poll::Ready(Err(reason)),
             };
-            let answered = match self.poll_running(cx) {
-                Ok(answered) => answered,
-                Err(end) => return Poll::Ready(Err(end)),
+            let responded = match self.poll_running(cx) {
+                Ok(responded) => responded,
+                Err(reason) => return Poll::Ready(Err(reason)),
             };
-            let (was_full, due) = (self.is_full(), self.output.bytes());
+            let (was_full, deadline) = (self.is_full(), self.output.bytes());
             // A TLS stream may still hold bytes that have left the output.
             let is_flushed = match self.output.poll_flush(&mut *self.stream, cx) {
-                Poll::Ready(Err(error)) => return Poll::Ready(Err(End::Io(error))),
+                Poll::Ready(Err(error)) => return Poll::Ready(Err(CloseReason::Io(error))),
                 flushed => flushed.is_ready(),
             };
-            if self.output.bytes() < due {
+            if self.output.bytes() < deadline {
                 // Who takes an answer is there, however long that was in coming.
-                self.active_at = clock.tick();
+                self.last_active_at = clock.tick();
             }
-            if let Some(shard) = self.moves_to.filter(|_| is_flushed) {
+            if let Some(shard) = self.target_shard.filter(|_| is_flushed) {
                 return Poll::Ready(Ok(shard));
             }
-            let is_done = self.running.is_empty() && self.held.is_empty();
+            let is_done = self.running.is_empty() && self.queued.is_empty();
             if self.draining && is_done && is_flushed {
-                return Poll::Ready(Err(End::Client));
+                return Poll::Ready(Err(CloseReason::Client));
             }
             // What came while it was full has woken us already, and will not again.
-            let has_room_again = was_full && !self.is_full();
-            if !read && !answered && !has_room_again && !self.poll_unmute(clock, cx) {
+            let is_unblocked = was_full && !self.is_full();
+            if !read && !responded && !is_unblocked && !self.poll_unmute(clock, cx) {
                 return Poll::Pending;
             }
         }
@@ -300,83 +314,86 @@ where
     }
 
     /// Reads and starts requests while there is room; tells whether there may be more to do.
-    fn poll_read(&mut self, clock: &dyn Clock, cx: &mut Context<'_>) -> Result<bool, End> {
-        let mut started = self.start_held(clock);
-        while self.takes_more() {
-            let mut scratch = self.scratch.borrow_mut();
-            match self.frames.poll_next(&mut *self.stream, &mut scratch, cx)? {
+    fn poll_read(&mut self, clock: &dyn Clock, cx: &mut Context<'_>) -> Result<bool, CloseReason> {
+        let mut started = self.start_queued(clock);
+        while self.can_read() {
+            let mut buffers = self.buffers.borrow_mut();
+            match self.frames.poll_next(&mut *self.stream, &mut buffers, cx)? {
                 Poll::Pending => {
-                    self.frame_due = self.frames.awaits_more().then(|| self.due(clock.tick()));
+                    self.frame_deadline = self
+                        .frames
+                        .has_partial_frame()
+                        .then(|| self.next_frame_deadline(clock.tick()));
                     break;
                 }
                 Poll::Ready(None) => {
-                    (self.draining, self.left) = (true, true);
+                    (self.draining, self.is_peer_closed) = (true, true);
                     self.next_request.set_closed();
                 }
                 Poll::Ready(Some(frame)) => {
-                    drop(scratch);
-                    self.frame_due = None;
-                    self.held.push_back(frame);
-                    started |= self.start_held(clock);
+                    drop(buffers);
+                    self.frame_deadline = None;
+                    self.queued.push_back(frame);
+                    started |= self.start_queued(clock);
                 }
             }
         }
-        if !self.takes_more() {
+        if !self.can_read() {
             // Nobody is late with what is not read.
-            self.frame_due = None;
+            self.frame_deadline = None;
         }
         Ok(started)
     }
 
     /// Whether another request may come in.
-    fn takes_more(&self) -> bool {
+    fn can_read(&self) -> bool {
         !self.draining
             && !self.is_muted()
-            && self.running.len() + self.held.len() < self.limits.inflight_max
+            && self.running.len() + self.queued.len() < self.limits.inflight_max
             && !self.is_full()
     }
 
     /// Whether the next request is to run on another shard.
-    fn must_move(&mut self) -> bool {
+    fn must_migrate(&mut self) -> bool {
         if let Some(placement) = &mut self.placement
-            && let Some(next) = self.held.front()
-            && self.moves_to.is_none()
+            && let Some(next) = self.queued.front()
+            && self.target_shard.is_none()
             && self.running.is_empty()
         {
-            self.moves_to = placement(next.api, &next.bytes);
+            self.target_shard = placement(next.api, &next.bytes);
         }
-        self.moves_to.is_some()
+        self.target_shard.is_some()
     }
 
     /// Starts what was read and need not wait; tells whether there was something.
-    fn start_held(&mut self, clock: &dyn Clock) -> bool {
+    fn start_queued(&mut self, clock: &dyn Clock) -> bool {
         let mut started = false;
         while !self.is_muted()
-            && !self.must_move()
-            && let Some(Frame { api, bytes, grant }) = self
-                .held
+            && !self.must_migrate()
+            && let Some(Frame { api, bytes, permit }) = self
+                .queued
                 .pop_front_if(|next| self.running.is_empty() || self.pipelined == Some(next.api))
         {
             self.pipelined = PIPELINED.contains(&api).then_some(api);
-            let answer = (self.start)(bytes);
-            let grant = (!TAKEN_IN.contains(&api)).then_some(grant);
-            self.running.push_back(Box::pin(async move { (answer.await, grant) }));
-            self.active_at = clock.tick();
+            let reply = (self.start)(bytes);
+            let permit = (!RELEASES_MEMORY_EARLY.contains(&api)).then_some(permit);
+            self.running.push_back(Box::pin(async move { (reply.await, permit) }));
+            self.last_active_at = clock.tick();
             started = true;
         }
-        self.next_request.set_waiting(!self.held.is_empty());
+        self.next_request.set_waiting(!self.queued.is_empty());
         started
     }
 
     /// Moves finished answers to the output, in order; tells whether there was one.
-    fn poll_running(&mut self, cx: &mut Context<'_>) -> Result<bool, End> {
-        let mut answered = false;
-        while let Poll::Ready(Some((reply, _grant))) = self.running.poll_next_unpin(cx) {
-            answered = true;
+    fn poll_running(&mut self, cx: &mut Context<'_>) -> Result<bool, CloseReason> {
+        let mut responded = false;
+        while let Poll::Ready(Some((reply, _permit))) = self.running.poll_next_unpin(cx) {
+            responded = true;
             if matches!(reply, Reply::Send(_) | Reply::SendFiles(..))
-                && std::mem::take(&mut self.is_new)
+                && std::mem::take(&mut self.awaits_first_response)
             {
-                self.stream.reset_when_dropped(false);
+                self.stream.set_reset_on_close(false);
             }
             match reply {
                 Reply::SendFiles(segments, ranges, tasks) => {
@@ -387,37 +404,37 @@ where
                         self.output.push(segment);
                     }
                 }
-                Reply::Silent => {}
-                Reply::Close(reason) => return Err(End::Refused(reason)),
+                Reply::NoResponse => {}
+                Reply::Close(reason) => return Err(CloseReason::Rejected(reason)),
                 Reply::Reset(reason) => {
-                    self.stream.reset_when_dropped(true);
-                    return Err(End::Reset(reason));
+                    self.stream.set_reset_on_close(true);
+                    return Err(CloseReason::Reset(reason));
                 }
                 Reply::NotController => unreachable!("the next controller is looked for"),
             }
         }
-        Ok(answered)
+        Ok(responded)
     }
 
     /// What has come of a frame puts off when more has to. Nobody saves up for later: he may be gone.
-    fn due(&self, now: Duration) -> (Duration, usize) {
+    fn next_frame_deadline(&self, now: Duration) -> (Duration, usize) {
         let received = self.frames.received_bytes();
         let is_produce = self.frames.api().is_none_or(|api| api == ApiKey::Produce as i16);
-        let slowest = if is_produce { SLOWEST } else { SLOWEST_OTHERS };
+        let min_rate = if is_produce { MIN_PRODUCE_RATE } else { MIN_OTHER_RATE };
         let latest = now + self.limits.frame_time_max;
-        let due = self.frame_due.map_or(latest, |(due, before)| {
-            let fresh = received.saturating_sub(before) as u64;
-            latest.min(due + Duration::from_secs(fresh) / slowest)
+        let deadline = self.frame_deadline.map_or(latest, |(deadline, previously_received)| {
+            let new_bytes = received.saturating_sub(previously_received) as u64;
+            latest.min(deadline + Duration::from_secs(new_bytes) / min_rate)
         });
-        (due, received)
+        (deadline, received)
     }
 
-    fn overdue(&self, now: Duration) -> Option<End> {
-        if let Some((due, _)) = self.frame_due {
-            return (now >= due).then_some(End::SlowFrame);
+    fn check_timeouts(&self, now: Duration) -> Option<CloseReason> {
+        if let Some((deadline, _)) = self.frame_deadline {
+            return (now >= deadline).then_some(CloseReason::SlowFrame);
         }
-        let silent = now.saturating_sub(self.active_at);
-        (self.running.is_empty() && silent >= self.limits.idle_max).then_some(End::Idle)
+        let idle = now.saturating_sub(self.last_active_at);
+        (self.running.is_empty() && idle >= self.limits.idle_max).then_some(CloseReason::Idle)
     }
 }
 

@@ -16,22 +16,22 @@ pub(crate) struct ConnectionQuotas {
     /// The connections' share of the open-file limit, if there is one.
     files_max: Option<usize>,
     by_address: Mutex<BTreeMap<IpAddr, usize>>,
-    refused: [Counter; Refusal::ALL.len()],
+    rejections: [Counter; RejectReason::ALL.len()],
 }
 
 /// Why the broker ended a connection, or did not let it begin.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Refusal {
+pub(crate) enum RejectReason {
     /// There are `max.connections`, or as many as the open-file limit allows.
-    Full,
+    MaxConnections,
     /// There are `max.connections.per.ip` from its address.
-    FullAddress,
+    MaxConnectionsPerIp,
     /// It does not speak Kafka, or sends too much at once.
-    Frame,
+    BadFrame,
     /// A request did not arrive in time.
     SlowFrame,
     /// A request was not read.
-    Request,
+    BadRequest,
     /// The broker does not serve yet.
     Starting,
     /// Its address exceeds `connection_creation_rate`.
@@ -42,13 +42,13 @@ pub(crate) enum Refusal {
     LoginTimeout,
 }
 
-impl Refusal {
+impl RejectReason {
     pub(crate) const ALL: [Self; 9] = [
-        Self::Full,
-        Self::FullAddress,
-        Self::Frame,
+        Self::MaxConnections,
+        Self::MaxConnectionsPerIp,
+        Self::BadFrame,
         Self::SlowFrame,
-        Self::Request,
+        Self::BadRequest,
         Self::Starting,
         Self::Rate,
         Self::Authentication,
@@ -58,11 +58,11 @@ impl Refusal {
     /// How a label names it.
     pub(crate) fn name(self) -> &'static str {
         match self {
-            Self::Full => "max_connections",
-            Self::FullAddress => "max_connections_per_ip",
-            Self::Frame => "bad_frame",
+            Self::MaxConnections => "max_connections",
+            Self::MaxConnectionsPerIp => "max_connections_per_ip",
+            Self::BadFrame => "bad_frame",
             Self::SlowFrame => "slow_frame",
-            Self::Request => "bad_request",
+            Self::BadRequest => "bad_request",
             Self::Starting => "starting",
             Self::Rate => "connection_rate",
             Self::Authentication => "authentication",
@@ -81,24 +81,24 @@ impl ConnectionQuotas {
 
     /// Counts one more that came in by `listener`, unless a bound is reached. Where clients have listeners of their
     /// own, the others have no bound: clients that fill it up must not keep a broker out of its cluster.
-    pub(crate) fn enter(
+    pub(crate) fn try_acquire(
         &self,
-        from: IpAddr,
+        address: IpAddr,
         listener: &str,
         broker: &BrokerConfig,
-    ) -> Result<(), Refusal> {
-        let has_bound = broker.limits_connections(listener);
-        let bound = |value: i32| usize::try_from(value).unwrap_or(0);
-        if has_bound
+    ) -> Result<(), RejectReason> {
+        let is_limited = broker.limits_connections(listener);
+        let limit = |value: i32| usize::try_from(value).unwrap_or(0);
+        if is_limited
             && self.open()
-                >= bound(broker.max_connections).min(self.files_max.unwrap_or(usize::MAX))
+                >= limit(broker.max_connections).min(self.files_max.unwrap_or(usize::MAX))
         {
-            return Err(Refusal::Full);
+            return Err(RejectReason::MaxConnections);
         }
         let mut by_address = self.by_address.lock().expect("no panic while it is held");
-        let count = by_address.entry(from).or_default();
-        if has_bound && *count >= bound(broker.max_connections_from(from)) {
-            return Err(Refusal::FullAddress);
+        let count = by_address.entry(address).or_default();
+        if is_limited && *count >= limit(broker.max_connections_from(address)) {
+            return Err(RejectReason::MaxConnectionsPerIp);
         }
         *count += 1;
         self.open.fetch_add(1, Ordering::Relaxed);
@@ -106,13 +106,13 @@ impl ConnectionQuotas {
     }
 
     /// Counts one less.
-    pub(crate) fn leave(&self, from: IpAddr) {
+    pub(crate) fn release(&self, address: IpAddr) {
         self.open.fetch_sub(1, Ordering::Relaxed);
         let mut by_address = self.by_address.lock().expect("no panic while it is held");
-        if let Some(count) = by_address.get_mut(&from) {
+        if let Some(count) = by_address.get_mut(&address) {
             *count -= 1;
             if *count == 0 {
-                by_address.remove(&from);
+                by_address.remove(&address);
             }
         }
     }
@@ -122,13 +122,13 @@ impl ConnectionQuotas {
     }
 
     /// One was ended, or not let in.
-    pub(crate) fn refuse(&self, why: Refusal) {
-        self.refused[why as usize].one();
+    pub(crate) fn record_rejection(&self, reason: RejectReason) {
+        self.rejections[reason as usize].inc();
     }
 
     /// How many were refused for this reason.
-    pub(crate) fn refused(&self, why: Refusal) -> u64 {
-        self.refused[why as usize].get()
+    pub(crate) fn rejections(&self, reason: RejectReason) -> u64 {
+        self.rejections[reason as usize].get()
     }
 }
 
@@ -141,18 +141,19 @@ mod tests {
     use super::*;
 
     /// Who is let in by these listeners, one after the other, where there may be one connection.
-    fn let_in(settings: &[(&str, &str)], listeners: [&str; 3]) -> [bool; 3] {
-        let one = [("max.connections", "1"), ("max.connections.per.ip", "1")];
-        let settings = settings.iter().chain(&one);
+    fn admitted_by(settings: &[(&str, &str)], listeners: [&str; 3]) -> [bool; 3] {
+        let limits = [("max.connections", "1"), ("max.connections.per.ip", "1")];
+        let settings = settings.iter().chain(&limits);
         let settings = settings.map(|(key, value)| ((*key).to_owned(), (*value).to_owned()));
         let settings = Settings::resolve(settings.collect::<Properties>()).unwrap();
         let connections = ConnectionQuotas::default();
-        let from = IpAddr::V4(Ipv4Addr::LOCALHOST);
-        listeners.map(|listener| connections.enter(from, listener, &settings.broker).is_ok())
+        let address = IpAddr::V4(Ipv4Addr::LOCALHOST);
+        listeners
+            .map(|listener| connections.try_acquire(address, listener, &settings.broker).is_ok())
     }
 
     #[test]
-    fn an_override_replaces_the_limit_of_its_address() {
+    fn per_ip_override_replaces_the_default_limit() {
         let overrides = "unresolved:9, [::1]:0, 127.0.0.1:2";
         let settings =
             [("max.connections.per.ip", "1"), ("max.connections.per.ip.overrides", overrides)];
@@ -160,30 +161,34 @@ mod tests {
         let settings = Settings::resolve(settings.into()).unwrap();
         let connections = ConnectionQuotas::default();
         for (address, expected) in [("::ffff:127.0.0.1", 2), ("127.0.0.2", 1), ("::1", 0)] {
-            let enter =
-                || connections.enter(address.parse().unwrap(), "PLAINTEXT", &settings.broker);
-            assert_eq!((0..5).filter(|_| enter().is_ok()).count(), expected, "{address}");
+            let acquire =
+                || connections.try_acquire(address.parse().unwrap(), "PLAINTEXT", &settings.broker);
+            assert_eq!((0..5).filter(|_| acquire().is_ok()).count(), expected, "{address}");
         }
     }
 
     #[test]
     fn connections_leave_file_descriptors_for_storage() {
         let settings = Settings::resolve(Properties::new()).unwrap();
-        let (connections, from) =
+        let (connections, address) =
             (ConnectionQuotas::new(Some(256)), IpAddr::V4(Ipv4Addr::LOCALHOST));
-        let admitted =
-            (0..256).filter(|_| connections.enter(from, "PLAINTEXT", &settings.broker).is_ok());
+        let admitted = (0..256)
+            .filter(|_| connections.try_acquire(address, "PLAINTEXT", &settings.broker).is_ok());
         assert_eq!(admitted.count(), 64);
     }
 
     #[test]
-    fn clients_do_not_keep_brokers_out() {
-        let apart = [
+    fn clients_cannot_exhaust_the_inter_broker_listener() {
+        let separate = [
             ("listeners", "CLIENTS://:9092,BROKERS://:9093"),
             ("listener.security.protocol.map", "CLIENTS:PLAINTEXT,BROKERS:PLAINTEXT"),
             ("inter.broker.listener.name", "BROKERS"),
         ];
-        assert_eq!(let_in(&apart, ["CLIENTS", "CLIENTS", "BROKERS"]), [true, false, true]);
-        assert_eq!(let_in(&[], ["PLAINTEXT"; 3]), [true, false, false], "nobody knows who it is");
+        assert_eq!(admitted_by(&separate, ["CLIENTS", "CLIENTS", "BROKERS"]), [true, false, true]);
+        assert_eq!(
+            admitted_by(&[], ["PLAINTEXT"; 3]),
+            [true, false, false],
+            "nobody knows who it is"
+        );
     }
 }

@@ -18,7 +18,7 @@ use super::super::FrameBuffers;
 use super::*;
 
 const HOUR: Duration = Duration::from_secs(3600);
-const ANSWER: [u8; 100] = [7; 100];
+const RESPONSE: [u8; 100] = [7; 100];
 /// The smallest there is, with its length.
 const REQUEST: [u8; 12] = [0, 0, 0, 8, 0, 3, 0, 0, 0, 0, 0, 0];
 
@@ -64,11 +64,11 @@ impl Stream for Pipe {
 
 /// A clock that shows what it is set to.
 #[derive(Clone, Default)]
-struct Hands {
+struct ManualClock {
     seconds: Arc<AtomicU64>,
 }
 
-impl Clock for Hands {
+impl Clock for ManualClock {
     fn wall_ms(&self) -> i64 {
         0
     }
@@ -79,14 +79,14 @@ impl Clock for Hands {
 
     /// Wakes nobody: who waits finds out when something else happens.
     fn sleep_until(&self, tick: Duration) -> LocalFuture<()> {
-        let hands = self.clone();
-        let is_due = move || hands.tick() >= tick;
+        let clock = self.clone();
+        let is_due = move || clock.tick() >= tick;
         Box::pin(poll_fn(move |_| if is_due() { Poll::Ready(()) } else { Poll::Pending }))
     }
 }
 
 /// Lets the connection do all that it can.
-async fn settle() {
+async fn run_until_idle() {
     for _ in 0..10 {
         yield_now().await;
     }
@@ -99,36 +99,36 @@ fn run(test: impl Future<Output = ()>) {
 }
 
 /// Begins to serve a connection; gives the client's end of it.
-fn begin(
-    governor: Governor,
+fn spawn_connection(
+    request_memory: MemoryPool,
     limits: Limits,
     clock: impl Clock + 'static,
-    answer: impl Fn(BytesMut) -> LocalFuture<Reply> + 'static,
+    handler: impl Fn(BytesMut) -> LocalFuture<Reply> + 'static,
 ) -> DuplexStream {
-    let (ours, theirs) = duplex(60);
+    let (server_end, client_end) = duplex(60);
     let (running, stopping) = watch::channel(false);
-    let scratch = Rc::new(RefCell::new(FrameBuffers::new(0)));
-    let stream = Box::new(Pipe(ours));
+    let buffers = Rc::new(RefCell::new(FrameBuffers::new(0)));
+    let stream = Box::new(Pipe(server_end));
     spawn_local(async move {
         let _ = serve(
-            Accepted {
+            AcceptedConnection {
                 stream,
-                unread: BytesMut::new(),
+                buffered: BytesMut::new(),
                 placement: None,
-                governor,
-                scratch,
+                request_memory,
+                buffers,
                 limits,
                 stopping,
                 muted_until: Rc::default(),
                 next_request: Rc::default(),
             },
             &clock,
-            answer,
+            handler,
         )
         .await;
         drop(running);
     });
-    theirs
+    client_end
 }
 
 fn limits() -> Limits {
@@ -142,28 +142,30 @@ fn limits() -> Limits {
     }
 }
 
-fn answer() -> Reply {
-    Reply::Send(vec![Bytes::from_static(&ANSWER)])
+fn response() -> Reply {
+    Reply::Send(vec![Bytes::from_static(&RESPONSE)])
 }
 
-async fn is_answered(client: &mut DuplexStream) {
-    let mut read = [0; ANSWER.len()];
+async fn expect_response(client: &mut DuplexStream) {
+    let mut read = [0; RESPONSE.len()];
     client.read_exact(&mut read).await.unwrap();
-    assert_eq!(read, ANSWER);
+    assert_eq!(read, RESPONSE);
 }
 
 #[test]
-fn a_request_that_came_while_nothing_was_read_is_read_once_the_client_takes_its_answers() {
+fn reading_resumes_once_the_client_drains_its_responses() {
     run(async {
-        let governor = Governor::new(1 << 20);
-        let mut theirs = begin(governor, limits(), RealClock::new(), |_| Box::pin(ready(answer())));
+        let request_memory = MemoryPool::new(1 << 20);
+        let mut client_end = spawn_connection(request_memory, limits(), RealClock::new(), |_| {
+            Box::pin(ready(response()))
+        });
         let client = async {
             for _ in 0..2 {
-                theirs.write_all(&REQUEST).await.unwrap();
-                settle().await;
+                client_end.write_all(&REQUEST).await.unwrap();
+                run_until_idle().await;
             }
             for _ in 0..2 {
-                is_answered(&mut theirs).await;
+                expect_response(&mut client_end).await;
             }
         };
         tokio::select! {
@@ -175,11 +177,13 @@ fn a_request_that_came_while_nothing_was_read_is_read_once_the_client_takes_its_
 }
 
 #[test]
-fn how_large_a_request_may_be_depends_on_what_it_asks_for() {
+fn request_size_limit_depends_on_the_api() {
     run(async {
         let connect = || {
-            let governor = Governor::new(1 << 20);
-            begin(governor, limits(), RealClock::new(), |_| Box::pin(ready(answer())))
+            let request_memory = MemoryPool::new(1 << 20);
+            spawn_connection(request_memory, limits(), RealClock::new(), |_| {
+                Box::pin(ready(response()))
+            })
         };
         let with_body = |api: ApiKey| {
             let mut request = [&REQUEST[..], &[0; 5]].concat();
@@ -192,92 +196,99 @@ fn how_large_a_request_may_be_depends_on_what_it_asks_for() {
         assert_eq!(small.read(&mut [0]).await.unwrap(), 0, "the connection has ended");
         let mut large = connect();
         large.write_all(&with_body(ApiKey::Heartbeat)).await.unwrap();
-        is_answered(&mut large).await;
+        expect_response(&mut large).await;
     });
 }
 
 /// They would be waited for until all are out who have not come back.
 #[test]
-fn a_join_that_waits_takes_no_memory_from_the_joins_that_it_waits_for() {
+fn waiting_join_releases_its_memory_permit() {
     run(async {
-        let governor = Governor::new(1 << 20);
-        let mut theirs =
-            begin(governor.clone(), limits(), RealClock::new(), |_| Box::pin(pending::<Reply>()));
+        let request_memory = MemoryPool::new(1 << 20);
+        let mut client_end =
+            spawn_connection(request_memory.clone(), limits(), RealClock::new(), |_| {
+                Box::pin(pending::<Reply>())
+            });
         for (api, is_counted) in [(ApiKey::JoinGroup, false), (ApiKey::Metadata, true)] {
             let mut request = REQUEST;
             request[4..6].copy_from_slice(&api.number().to_be_bytes());
-            theirs.write_all(&request).await.unwrap();
-            settle().await;
-            assert_eq!(governor.used() > 0, is_counted, "{api}");
+            client_end.write_all(&request).await.unwrap();
+            run_until_idle().await;
+            assert_eq!(request_memory.used() > 0, is_counted, "{api}");
         }
     });
 }
 
 #[test]
-fn nobody_is_late_with_a_request_while_answers_are_in_its_way() {
+fn frame_does_not_time_out_while_output_is_blocked() {
     run(async {
-        let hands = Hands::default();
+        let clock = ManualClock::default();
         let limits = Limits { frame_time_max: Duration::from_secs(1), ..limits() };
-        let governor = Governor::new(1 << 20);
-        let mut theirs = begin(governor, limits, hands.clone(), |_| Box::pin(ready(answer())));
+        let request_memory = MemoryPool::new(1 << 20);
+        let mut client_end = spawn_connection(request_memory, limits, clock.clone(), |_| {
+            Box::pin(ready(response()))
+        });
         let two = [REQUEST, REQUEST].concat();
-        let (begun, rest) = two.split_at(18);
-        theirs.write_all(begun).await.unwrap();
-        settle().await;
-        hands.seconds.fetch_add(100, Ordering::Relaxed);
-        is_answered(&mut theirs).await;
-        settle().await;
-        theirs.write_all(rest).await.expect("it is served");
-        is_answered(&mut theirs).await;
+        let (partial, rest) = two.split_at(18);
+        client_end.write_all(partial).await.unwrap();
+        run_until_idle().await;
+        clock.seconds.fetch_add(100, Ordering::Relaxed);
+        expect_response(&mut client_end).await;
+        run_until_idle().await;
+        client_end.write_all(rest).await.expect("it is served");
+        expect_response(&mut client_end).await;
     });
 }
 
 #[test]
-fn who_has_just_got_an_answer_is_not_idle() {
+fn receiving_a_response_resets_the_idle_timer() {
     run(async {
-        let (hands, due) = (Hands::default(), Rc::new(Notify::new()));
+        let (clock, release) = (ManualClock::default(), Rc::new(Notify::new()));
         let second = Duration::from_secs(1);
         let limits = Limits { idle_max: 60 * second, frame_time_max: second, ..limits() };
-        let waits = Rc::clone(&due);
-        let mut theirs = begin(Governor::new(1 << 20), limits, hands.clone(), move |_| {
-            let due = Rc::clone(&waits);
-            Box::pin(async move {
-                due.notified().await;
-                answer()
-            })
-        });
+        let handler_release = Rc::clone(&release);
+        let mut client_end =
+            spawn_connection(MemoryPool::new(1 << 20), limits, clock.clone(), move |_| {
+                let release = Rc::clone(&handler_release);
+                Box::pin(async move {
+                    release.notified().await;
+                    response()
+                })
+            });
         for _ in 0..2 {
-            theirs.write_all(&REQUEST).await.expect("it is served");
-            settle().await;
-            hands.seconds.fetch_add(100, Ordering::Relaxed);
-            due.notify_one();
-            is_answered(&mut theirs).await;
-            settle().await;
+            client_end.write_all(&REQUEST).await.expect("it is served");
+            run_until_idle().await;
+            clock.seconds.fetch_add(100, Ordering::Relaxed);
+            release.notify_one();
+            expect_response(&mut client_end).await;
+            run_until_idle().await;
         }
     });
 }
 
 /// Heartbeats wait for the memory that it has.
 #[test]
-fn a_large_request_that_trickles_in_is_given_up_unless_it_brings_records() {
+fn slow_large_request_times_out_unless_it_is_a_produce() {
     for (api, is_served) in [(0, true), (3, false)] {
         run(async {
-            let hands = Hands::default();
+            let clock = ManualClock::default();
             let limits = Limits {
                 frame_bytes_max: Rc::new(|_| 2 << 20),
                 frame_time_max: Duration::from_secs(10),
                 ..limits()
             };
-            let governor = Governor::new(1 << 20);
-            let mut theirs = begin(governor, limits, hands.clone(), |_| Box::pin(ready(answer())));
+            let request_memory = MemoryPool::new(1 << 20);
+            let mut client_end = spawn_connection(request_memory, limits, clock.clone(), |_| {
+                Box::pin(ready(response()))
+            });
             let mut request = vec![0; 4 + (1 << 20)];
             request[..6].copy_from_slice(&[0, 0x10, 0, 0, 0, api]);
             // 32 KiB a second.
             let mut sent = Ok(());
             for part in request.chunks(32 << 10) {
-                hands.seconds.fetch_add(1, Ordering::Relaxed);
-                sent = sent.and(theirs.write_all(part).await);
-                settle().await;
+                clock.seconds.fetch_add(1, Ordering::Relaxed);
+                sent = sent.and(client_end.write_all(part).await);
+                run_until_idle().await;
             }
             assert_eq!(sent.is_ok(), is_served, "API {api}: {sent:?}");
         });
@@ -285,30 +296,31 @@ fn a_large_request_that_trickles_in_is_given_up_unless_it_brings_records() {
 }
 
 #[test]
-fn a_moving_connection_answers_what_ran_and_keeps_every_other_byte() {
+fn migration_completes_running_requests_and_keeps_buffered_bytes() {
     let sent = REQUEST.repeat(4);
     for len in 2 * REQUEST.len()..=sent.len() {
         run(async {
-            let (ours, mut theirs) = duplex(60);
-            theirs.write_all(&sent[..len]).await.unwrap();
+            let (server_end, mut client_end) = duplex(60);
+            client_end.write_all(&sent[..len]).await.unwrap();
             let (_running, stopping) = watch::channel(false);
-            let mut places = [None, Some(3)].into_iter();
-            let accepted = Accepted {
-                stream: Box::new(Pipe(ours)),
-                unread: BytesMut::new(),
-                placement: Some(Box::new(move |_, _| places.next().unwrap())),
-                governor: Governor::new(1 << 20),
-                scratch: Rc::new(RefCell::new(FrameBuffers::new(0))),
+            let mut placements = [None, Some(3)].into_iter();
+            let accepted = AcceptedConnection {
+                stream: Box::new(Pipe(server_end)),
+                buffered: BytesMut::new(),
+                placement: Some(Box::new(move |_, _| placements.next().unwrap())),
+                request_memory: MemoryPool::new(1 << 20),
+                buffers: Rc::new(RefCell::new(FrameBuffers::new(0))),
                 limits: Limits { inflight_max: 3, ..limits() },
                 stopping,
                 muted_until: Rc::default(),
                 next_request: Rc::default(),
             };
             let clock = RealClock::new();
-            let serving = serve(accepted, &clock, |_| Box::pin(ready(answer())));
-            let (moving, ()) = futures_util::future::join(serving, is_answered(&mut theirs)).await;
-            let moving = moving.unwrap();
-            assert_eq!((moving.shard, &moving.unread[..]), (3, &sent[REQUEST.len()..len]));
+            let serving = serve(accepted, &clock, |_| Box::pin(ready(response())));
+            let (migration, ()) =
+                futures_util::future::join(serving, expect_response(&mut client_end)).await;
+            let migration = migration.unwrap();
+            assert_eq!((migration.shard, &migration.buffered[..]), (3, &sent[REQUEST.len()..len]));
         });
     }
 }

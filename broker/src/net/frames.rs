@@ -15,7 +15,7 @@ use world::Stream;
 use world::clock::LocalFuture;
 
 use super::FrameBuffers;
-use crate::memory::{Governor, Grant};
+use crate::memory::{MemoryPermit, MemoryPool};
 
 /// A request, without its length prefix.
 pub(crate) struct Frame {
@@ -24,7 +24,7 @@ pub(crate) struct Frame {
     /// Header and body.
     pub(crate) bytes: BytesMut,
     /// Its part of the memory budget.
-    pub(crate) grant: Grant,
+    pub(crate) permit: MemoryPermit,
 }
 
 /// The largest frame of a request with this API key, in bytes.
@@ -45,8 +45,8 @@ pub(crate) enum FrameError {
 }
 
 /// What has been received of the next frames.
-pub(crate) struct Frames {
-    governor: Governor,
+pub(crate) struct FrameReader {
+    request_memory: MemoryPool,
     bytes_max: FrameBytesMax,
     /// Received and not yet cut: less than one frame, or more frames than may run at once.
     received: BytesMut,
@@ -57,19 +57,23 @@ enum State {
     /// Between frames.
     Length,
     /// Length and API key are known, the memory is not yet ours.
-    Admission { len: usize, api: i16, admitted: LocalFuture<Grant> },
+    Admission { len: usize, api: i16, acquiring: LocalFuture<MemoryPermit> },
     /// The body is being read into a buffer of its size.
     Body { len: usize, frame: Frame },
 }
 
-impl Frames {
+impl FrameReader {
     /// `received` precedes what the stream gives.
-    pub(crate) fn new(governor: Governor, bytes_max: FrameBytesMax, received: BytesMut) -> Self {
-        Self { governor, bytes_max, received, state: State::Length }
+    pub(crate) fn new(
+        request_memory: MemoryPool,
+        bytes_max: FrameBytesMax,
+        received: BytesMut,
+    ) -> Self {
+        Self { request_memory, bytes_max, received, state: State::Length }
     }
 
     /// Turns `unstarted` frames and whatever was read after them back into the bytes that the stream gave.
-    pub(crate) fn unread(self, unstarted: impl IntoIterator<Item = Frame>) -> BytesMut {
+    pub(crate) fn into_buffered(self, unstarted: impl IntoIterator<Item = Frame>) -> BytesMut {
         let partial = match self.state {
             State::Body { len, frame } => Some((len, frame)),
             State::Length | State::Admission { .. } => None,
@@ -84,7 +88,7 @@ impl Frames {
     }
 
     /// Whether a frame has begun, and waits for the client.
-    pub(crate) fn awaits_more(&self) -> bool {
+    pub(crate) fn has_partial_frame(&self) -> bool {
         match &self.state {
             State::Length => !self.received.is_empty(),
             State::Admission { .. } => false,
@@ -118,7 +122,7 @@ impl Frames {
         loop {
             match &mut self.state {
                 State::Length => {
-                    if let Some(frame) = self.cut(buffers)? {
+                    if let Some(frame) = self.split_frame(buffers)? {
                         return Poll::Ready(Ok(Some(frame)));
                     }
                     if !matches!(self.state, State::Length) {
@@ -126,16 +130,16 @@ impl Frames {
                     }
                     let mut buffer = ReadBuf::new(&mut buffers.scratch);
                     ready!(Pin::new(&mut *stream).poll_read(cx, &mut buffer))?;
-                    let fresh = buffer.filled();
-                    if fresh.is_empty() {
-                        return Poll::Ready(self.end());
+                    let new_bytes = buffer.filled();
+                    if new_bytes.is_empty() {
+                        return Poll::Ready(self.on_eof());
                     }
-                    self.received.extend_from_slice(fresh);
+                    self.received.extend_from_slice(new_bytes);
                 }
-                State::Admission { len, api, admitted } => {
-                    let grant = ready!(admitted.as_mut().poll(cx));
+                State::Admission { len, api, acquiring } => {
+                    let permit = ready!(acquiring.as_mut().poll(cx));
                     let (len, api) = (*len, *api);
-                    self.state = self.body(buffers.take(len), len, api, grant);
+                    self.state = self.start_body(buffers.take(len), len, api, permit);
                 }
                 State::Body { len, frame } if frame.bytes.len() < *len => {
                     let missing = *len - frame.bytes.len();
@@ -160,51 +164,57 @@ impl Frames {
     }
 
     /// Cuts a whole frame from what was received, or finds out what has to be waited for.
-    fn cut(&mut self, buffers: &mut FrameBuffers) -> Result<Option<Frame>, FrameError> {
+    fn split_frame(&mut self, buffers: &mut FrameBuffers) -> Result<Option<Frame>, FrameError> {
         let Some((prefix, rest)) = self.received.split_first_chunk::<4>() else { return Ok(None) };
-        let found = i32::from_be_bytes(*prefix);
-        let len = usize::try_from(found).unwrap_or(0);
+        let size = i32::from_be_bytes(*prefix);
+        let len = usize::try_from(size).unwrap_or(0);
         let api = rest.first_chunk().map(|api| i16::from_be_bytes(*api));
         let max = api.map_or(i32::MAX as usize, |api| (self.bytes_max)(api));
         if !(FRAME_BYTES_MIN..=max).contains(&len) {
-            return Err(FrameError::Size { found, max });
+            return Err(FrameError::Size { found: size, max });
         }
         let Some(api) = api else { return Ok(None) };
-        let whole = rest.len() >= len;
-        match self.governor.try_admit(api, len) {
-            Some(grant) if whole => {
+        let is_complete = rest.len() >= len;
+        match self.request_memory.try_acquire(api, len) {
+            Some(permit) if is_complete => {
                 let _prefix = self.received.split_to(4);
                 let bytes = self.received.split_to(len);
                 if self.received.is_empty() {
                     self.received = BytesMut::new();
                 }
-                Ok(Some(Frame { api, bytes, grant }))
+                Ok(Some(Frame { api, bytes, permit }))
             }
-            Some(grant) => {
-                self.state = self.body(buffers.take(len), len, api, grant);
+            Some(permit) => {
+                self.state = self.start_body(buffers.take(len), len, api, permit);
                 Ok(None)
             }
             None => {
-                let admitted = Box::pin(self.governor.clone().admit(api, len));
-                self.state = State::Admission { len, api, admitted };
+                let acquiring = Box::pin(self.request_memory.clone().acquire(api, len));
+                self.state = State::Admission { len, api, acquiring };
                 Ok(None)
             }
         }
     }
 
     /// Moves what has arrived of a frame's body into a buffer of the frame's size.
-    fn body(&mut self, mut bytes: BytesMut, len: usize, api: i16, grant: Grant) -> State {
-        let have = len.min(self.received.len() - 4);
-        bytes.extend_from_slice(&self.received[4..4 + have]);
-        let rest = self.received.split_off(4 + have);
+    fn start_body(
+        &mut self,
+        mut bytes: BytesMut,
+        len: usize,
+        api: i16,
+        permit: MemoryPermit,
+    ) -> State {
+        let available = len.min(self.received.len() - 4);
+        bytes.extend_from_slice(&self.received[4..4 + available]);
+        let rest = self.received.split_off(4 + available);
         self.received = rest;
         if self.received.is_empty() {
             self.received = BytesMut::new();
         }
-        State::Body { len, frame: Frame { api, bytes, grant } }
+        State::Body { len, frame: Frame { api, bytes, permit } }
     }
 
-    fn end(&self) -> Result<Option<Frame>, FrameError> {
+    fn on_eof(&self) -> Result<Option<Frame>, FrameError> {
         if self.received.is_empty() {
             Ok(None)
         } else {

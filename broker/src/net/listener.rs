@@ -9,16 +9,16 @@ use world::{Clock, Incoming, Listener};
 pub(crate) async fn accept(
     mut listener: Box<dyn Listener>,
     clock: &dyn Clock,
-    mut deal: impl AsyncFnMut(Box<dyn Incoming>),
+    mut dispatch: impl AsyncFnMut(Box<dyn Incoming>),
 ) {
     /// Pause after a failed accept (out of descriptors), so that it does not spin.
-    const PAUSE: Duration = Duration::from_millis(100);
+    const ERROR_BACKOFF: Duration = Duration::from_millis(100);
     loop {
         match poll_fn(|cx| listener.poll_accept(cx)).await {
-            Ok(incoming) => deal(incoming).await,
+            Ok(incoming) => dispatch(incoming).await,
             Err(error) => {
                 tracing::warn!(%error, "cannot accept a connection");
-                clock.sleep(PAUSE).await;
+                clock.sleep(ERROR_BACKOFF).await;
             }
         }
     }

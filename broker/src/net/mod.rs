@@ -8,8 +8,10 @@ mod listener;
 mod next_request;
 mod output;
 
-pub(crate) use connection::{Accepted, End, Limits, Moving, Placement, Reply, serve, until_true};
-pub(crate) use connection_quotas::{ConnectionQuotas, Refusal};
+pub(crate) use connection::{
+    AcceptedConnection, CloseReason, Limits, Migration, Placement, Reply, serve, until_true,
+};
+pub(crate) use connection_quotas::{ConnectionQuotas, RejectReason};
 pub(crate) use frame_buffers::FrameBuffers;
 pub(crate) use frames::FrameError;
 pub(crate) use listener::accept;

@@ -15,7 +15,7 @@ use world::tasks::{Pool, Tasks, blocking};
 /// Segments given to one `writev`; Linux takes 1024.
 const SLICES_MAX: usize = 64;
 /// After this many bytes, the other connections of the shard get a turn.
-const BYTES_PER_TURN: usize = 1 << 20;
+const BYTES_PER_YIELD: usize = 1 << 20;
 
 /// Responses that wait for the socket, in order.
 #[derive(Default)]
@@ -24,7 +24,7 @@ pub(crate) struct Output {
     segments: VecDeque<Bytes>,
     ranges: VecDeque<(FileRange, Arc<dyn Tasks>)>,
     /// Replaces the first range after its pages were evicted.
-    reading: Option<LocalBoxFuture<'static, io::Result<Vec<Bytes>>>>,
+    fallback_read: Option<LocalBoxFuture<'static, io::Result<Vec<Bytes>>>>,
     bytes: usize,
 }
 
@@ -65,9 +65,9 @@ impl Output {
         stream: &mut dyn Stream,
         cx: &mut Context<'_>,
     ) -> Poll<io::Result<()>> {
-        let before = self.bytes;
+        let initial_bytes = self.bytes;
         while let Some(first) = self.segments.front() {
-            if before - self.bytes >= BYTES_PER_TURN {
+            if initial_bytes - self.bytes >= BYTES_PER_YIELD {
                 // This wakes the task after the runtime has polled for I/O.
                 ready!(std::pin::pin!(tokio::task::yield_now()).poll(cx));
             }
@@ -97,11 +97,11 @@ impl Output {
         stream: &mut dyn Stream,
         cx: &mut Context<'_>,
     ) -> Poll<io::Result<()>> {
-        if let Some(reading) = &mut self.reading {
-            let pieces = ready!(reading.as_mut().poll(cx))?;
-            self.reading = None;
+        if let Some(fallback_read) = &mut self.fallback_read {
+            let chunks = ready!(fallback_read.as_mut().poll(cx))?;
+            self.fallback_read = None;
             self.segments.pop_front();
-            pieces.into_iter().rev().for_each(|piece| self.segments.push_front(piece));
+            chunks.into_iter().rev().for_each(|chunk| self.segments.push_front(chunk));
             return Poll::Ready(Ok(()));
         }
         let (range, _) = self.ranges.front_mut().expect("each empty segment has a range");
@@ -109,8 +109,8 @@ impl Output {
             Ok(0) => return Poll::Ready(Err(io::ErrorKind::UnexpectedEof.into())),
             Err(error) if error.kind() == io::ErrorKind::Other => {
                 let (range, tasks) = self.ranges.pop_front().expect("it was just used");
-                self.reading = Some(Box::pin(async move {
-                    blocking(&*tasks, Pool::Read, move || range.read_rest()).await
+                self.fallback_read = Some(Box::pin(async move {
+                    blocking(&*tasks, Pool::Read, move || range.read_remaining()).await
                 }));
                 return Poll::Ready(Ok(()));
             }

@@ -8,12 +8,12 @@ use config::Durability;
 use engine::log::admit::Origin;
 use engine::replication::replica::Event;
 use engine::{Now, Offset};
-use storage::{Admitted, AppendError, WriteJob};
+use storage::{AppendError, AppendInfo, WriteJob};
 use tokio::sync::oneshot;
 use wire::record::Header;
 
-use super::wait::Uncommitted;
-use super::{Missing, Partition, Refused};
+use super::wait::UncommittedWrites;
+use super::{AppendRejection, Partition, PartitionUnavailable};
 
 /// Whose word a producer waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,7 +26,7 @@ pub(crate) enum Acks {
 
 /// What an acknowledged batch got.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Appended {
+pub(crate) struct AppendResult {
     pub(crate) base_offset: Offset,
     /// `-1` unless the broker stamped the records.
     pub(crate) append_time_ms: i64,
@@ -34,11 +34,11 @@ pub(crate) struct Appended {
 }
 
 /// How an append ended.
-pub(crate) type AppendOutcome = Result<Appended, Refused>;
+pub(crate) type AppendOutcome = Result<AppendResult, AppendRejection>;
 
 /// When what was written is to be flushed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum FlushWanted {
+pub(crate) enum FlushSchedule {
     /// Somebody waits for it.
     Now,
     /// After so long, at the latest with all others of the shard.
@@ -47,20 +47,21 @@ pub(crate) enum FlushWanted {
     Later,
 }
 
-pub(super) struct Ack {
+pub(super) struct PendingAck {
     /// Acknowledged once everything below is committed.
-    until: Offset,
-    admitted: Admitted,
-    tell: oneshot::Sender<AppendOutcome>,
+    required_offset: Offset,
+    append_info: AppendInfo,
+    reply_tx: oneshot::Sender<AppendOutcome>,
 }
 
 impl Partition {
     /// Whether a producer with these acks may append (`min.insync.replicas`).
-    pub(crate) fn enough_replicas(&self, acks: Acks) -> Result<(), Refused> {
-        let (in_sync, wanted) = (self.settings.place.isr.len(), self.settings.min_insync_replicas);
+    pub(crate) fn check_min_isr(&self, acks: Acks) -> Result<(), AppendRejection> {
+        let (in_sync, min_isr) =
+            (self.settings.partition_state.isr.len(), self.settings.min_insync_replicas);
         match acks {
-            Acks::All if in_sync < self.settings.enough() => {
-                Err(Refused::NotEnoughReplicas { in_sync, wanted })
+            Acks::All if in_sync < self.settings.min_isr() => {
+                Err(AppendRejection::NotEnoughReplicas { in_sync, min_isr })
             }
             Acks::All | Acks::Leader => Ok(()),
         }
@@ -74,28 +75,28 @@ impl Partition {
         origin: Origin,
         acks: Acks,
         now: Now,
-        tell: oneshot::Sender<AppendOutcome>,
+        reply_tx: oneshot::Sender<AppendOutcome>,
     ) -> bool {
-        self.used_at = now.tick;
+        self.last_used_at = now.tick;
         self.log.set_has_readers(true);
-        let epoch = self.settings.place.leader_epoch;
+        let epoch = self.settings.partition_state.leader_epoch;
         match self.log.admit(batch, origin, epoch, now) {
-            Ok(admitted) => {
-                let waiting = match acks {
-                    Acks::All => &mut self.acks,
-                    Acks::Leader => &mut self.own_acks,
+            Ok(append_info) => {
+                let pending = match acks {
+                    Acks::All => &mut self.isr_acks,
+                    Acks::Leader => &mut self.leader_acks,
                 };
                 // A duplicate may repeat a batch of this very round: it waits for all that is queued.
-                let until = match waiting.back() {
-                    Some(last) => last.until.max(admitted.last_offset + 1),
-                    None => admitted.last_offset + 1,
+                let required_offset = match pending.back() {
+                    Some(last) => last.required_offset.max(append_info.last_offset + 1),
+                    None => append_info.last_offset + 1,
                 };
-                waiting.push_back(Ack { until, admitted, tell });
+                pending.push_back(PendingAck { required_offset, append_info, reply_tx });
                 !std::mem::replace(&mut self.scheduled.write, true)
             }
             Err(error) => {
                 // The asker may have gone: then nobody wants to know.
-                let _ = tell.send(Err(error.into()));
+                let _ = reply_tx.send(Err(error.into()));
                 false
             }
         }
@@ -103,7 +104,7 @@ impl Partition {
 
     /// Records that a batch was rejected and will be retried, so that its producer's later batches cannot overtake it.
     pub(crate) fn expect_retry(&mut self, header: &Header, now: Now) {
-        self.log.refused(header, now);
+        self.log.record_rejected(header, now);
     }
 
     /// Takes the queue for a write in the pool, unless it is smaller than `min_bytes` and can be written at once.
@@ -122,10 +123,10 @@ impl Partition {
     }
 
     /// Writes all queued batches, or completes the write job. Returns when they should be flushed.
-    pub(crate) fn write(&mut self, now: Now) -> FlushWanted {
+    pub(crate) fn write(&mut self, now: Now) -> FlushSchedule {
         self.scheduled.write = false;
-        if !self.is_here() {
-            return FlushWanted::Later;
+        if !self.is_attached() {
+            return FlushSchedule::Later;
         }
         let flush = self.write_queue(now);
         if self.is_finishing_write() {
@@ -134,68 +135,68 @@ impl Partition {
         flush
     }
 
-    fn write_queue(&mut self, now: Now) -> FlushWanted {
+    fn write_queue(&mut self, now: Now) -> FlushSchedule {
         let before = self.log.state().end();
         match self.log.write(now) {
             Ok(written) => {
-                self.begin_epoch_behind(written.end);
-                self.uncommitted.written(written.end, written.bytes);
-                self.copiers.credit(written.bytes);
-                self.followers.tell(self.id, true);
+                self.start_epoch_after_write(written.end);
+                self.uncommitted.record_write(written.end, written.bytes);
+                self.follower_waiters.credit(written.bytes);
+                self.follower_sessions.notify(self.id, true);
                 // In the mode that waits for the disk, a round of duplicates may be committed already.
                 self.advance();
                 if let Some(follow) = self.replica.fetching() {
-                    follow.wrote();
+                    follow.on_appended();
                     self.commit(self.leader_offsets.high_watermark);
                 }
                 match self.settings.durability {
-                    Durability::Replicated => self.flush_wanted(),
+                    Durability::Replicated => self.schedule_flush(),
                     Durability::Fsync if self.log.flushed_offset() < self.log.state().end() => {
-                        FlushWanted::Now
+                        FlushSchedule::Now
                     }
-                    Durability::Fsync => FlushWanted::Later,
+                    Durability::Fsync => FlushSchedule::Later,
                 }
             }
             Err(error) => {
                 tracing::error!(partition = %self.name(), %error, "cannot write to the log");
                 // Some of it may be there.
                 let end = self.log.state().end();
-                self.begin_epoch_behind(end);
-                self.uncommitted = Uncommitted::new(end);
-                self.refuse_unwritten(&error);
+                self.start_epoch_after_write(end);
+                self.uncommitted = UncommittedWrites::new(end);
+                self.fail_unwritten(&error);
                 if end > before {
                     self.wake_all();
                     self.advance();
                 }
                 if let Some(follow) = self.replica.fetching() {
-                    follow.failed(now);
+                    follow.on_failure(now);
                 }
-                FlushWanted::Later
+                FlushSchedule::Later
             }
         }
     }
 
     /// A round that was queued under the epoch before has just been written where this leader's own was to begin: it
     /// begins behind that.
-    fn begin_epoch_behind(&mut self, end: Offset) {
-        let epoch = self.settings.place.leader_epoch;
-        let is_known = self.log.epochs().latest().is_some_and(|latest| latest.epoch >= epoch);
-        if self.is_leader() && !is_known {
+    fn start_epoch_after_write(&mut self, end: Offset) {
+        let epoch = self.settings.partition_state.leader_epoch;
+        let has_epoch = self.log.epochs().latest().is_some_and(|latest| latest.epoch >= epoch);
+        if self.is_leader() && !has_epoch {
             self.log.assign_epoch(epoch, end);
         }
     }
 
     /// When records that nobody waits for are to be flushed.
-    fn flush_wanted(&mut self) -> FlushWanted {
+    fn schedule_flush(&mut self) -> FlushSchedule {
         match self.settings.flush_after {
             // A flush that runs goes on with these.
             _ if self.is_flush_due() && !self.jobs.is_flushing => {
-                FlushWanted::After(Duration::ZERO)
+                FlushSchedule::After(Duration::ZERO)
             }
             Some(after) if !std::mem::replace(&mut self.jobs.is_flush_scheduled, true) => {
-                FlushWanted::After(after)
+                FlushSchedule::After(after)
             }
-            Some(_) | None => FlushWanted::Later,
+            Some(_) | None => FlushSchedule::Later,
         }
     }
 
@@ -206,69 +207,75 @@ impl Partition {
 
     /// Everything below `to` is safe: acknowledge it and let it be read.
     pub(super) fn commit(&mut self, to: Offset) {
-        let before = self.log.state().high_watermark();
-        let stable = self.log.last_stable_offset();
-        let moved = self.log.advance_high_watermark(to);
+        let previous_watermark = self.log.state().high_watermark();
+        let previous_stable = self.log.last_stable_offset();
+        let advanced = self.log.advance_high_watermark(to);
         let watermark = self.log.state().high_watermark();
-        acknowledge(&mut self.acks, watermark, self.log.state().start());
-        if moved {
+        acknowledge(&mut self.isr_acks, watermark, self.log.state().start());
+        if advanced {
             // Whoever reads from a follower waits until that knows.
-            self.followers.tell(self.id, self.settings.has_far_readers);
-            match self.uncommitted.committed(before, watermark) {
+            self.follower_sessions.notify(self.id, self.settings.follower_fetch_enabled);
+            match self.uncommitted.take_committed(previous_watermark, watermark) {
                 // A marker releases earlier records, whose size is unknown.
-                Some(_) if stable < before && stable < self.log.last_stable_offset() => {
-                    self.readers.wake_all();
+                Some(_)
+                    if previous_stable < previous_watermark
+                        && previous_stable < self.log.last_stable_offset() =>
+                {
+                    self.consumer_waiters.wake_all();
                 }
-                Some(bytes) => self.readers.credit(bytes),
+                Some(bytes) => self.consumer_waiters.credit(bytes),
                 // That is worth a look.
-                None => self.readers.wake_all(),
+                None => self.consumer_waiters.wake_all(),
             }
         }
     }
 
     /// Everything below `to` is safe here: producers that wait for no other replica are told.
-    pub(super) fn acknowledge_own(&mut self, to: Offset) {
-        acknowledge(&mut self.own_acks, to, self.log.state().start());
+    pub(super) fn acknowledge_local(&mut self, to: Offset) {
+        acknowledge(&mut self.leader_acks, to, self.log.state().start());
     }
 
     /// What was queued and not written is refused: with the write's own error first, then as failed.
-    fn refuse_unwritten(&mut self, error: &AppendError) {
+    fn fail_unwritten(&mut self, error: &AppendError) {
         let end = self.log.state().end();
-        for waiting in [&mut self.acks, &mut self.own_acks] {
-            while waiting.back().is_some_and(|ack| ack.until > end) {
-                let Ack { tell, .. } = waiting.pop_back().expect("looked at it above");
-                let refusal = match error {
+        for pending in [&mut self.isr_acks, &mut self.leader_acks] {
+            while pending.back().is_some_and(|ack| ack.required_offset > end) {
+                let PendingAck { reply_tx, .. } = pending.pop_back().expect("looked at it above");
+                let rejection = match error {
                     AppendError::DiskFull { path } => AppendError::DiskFull { path: path.clone() },
                     other => AppendError::Failed(other.to_string()),
                 };
-                let _ = tell.send(Err(refusal.into()));
+                let _ = reply_tx.send(Err(rejection.into()));
             }
         }
     }
 
     /// The log is out of service: everybody who waits is told.
-    pub(crate) fn fail(&mut self, why: &str) {
-        self.log.fail(why);
-        for Ack { tell, .. } in self.acks.drain(..).chain(self.own_acks.drain(..)) {
-            let _ = tell.send(Err(AppendError::Failed(why.to_owned()).into()));
+    pub(crate) fn fail(&mut self, reason: &str) {
+        self.log.fail(reason);
+        for PendingAck { reply_tx, .. } in self.isr_acks.drain(..).chain(self.leader_acks.drain(..))
+        {
+            let _ = reply_tx.send(Err(AppendError::Failed(reason.to_owned()).into()));
         }
         self.wake_all();
     }
 
-    pub(super) fn send_away(&mut self, why: &Missing) {
-        for Ack { tell, .. } in self.acks.drain(..).chain(self.own_acks.drain(..)) {
-            let _ = tell.send(Err(Refused::Missing(why.clone())));
+    pub(super) fn fail_pending_appends(&mut self, reason: &PartitionUnavailable) {
+        for PendingAck { reply_tx, .. } in self.isr_acks.drain(..).chain(self.leader_acks.drain(..))
+        {
+            let _ = reply_tx.send(Err(AppendRejection::Unavailable(reason.clone())));
         }
     }
 }
 
 /// Tells the producers whose records all lie below `to`.
-fn acknowledge(waiting: &mut VecDeque<Ack>, to: Offset, log_start: Offset) {
-    while waiting.front().is_some_and(|ack| ack.until <= to) {
-        let Ack { admitted, tell, .. } = waiting.pop_front().expect("looked at it above");
-        let _ = tell.send(Ok(Appended {
-            base_offset: admitted.base_offset,
-            append_time_ms: admitted.append_time_ms.unwrap_or(-1),
+fn acknowledge(pending: &mut VecDeque<PendingAck>, to: Offset, log_start: Offset) {
+    while pending.front().is_some_and(|ack| ack.required_offset <= to) {
+        let PendingAck { append_info, reply_tx, .. } =
+            pending.pop_front().expect("looked at it above");
+        let _ = reply_tx.send(Ok(AppendResult {
+            base_offset: append_info.base_offset,
+            append_time_ms: append_info.append_time_ms.unwrap_or(-1),
             log_start,
         }));
     }

@@ -8,12 +8,12 @@ use super::Partition;
 impl Partition {
     /// A read has met a damaged batch in the segment that begins at `from`. Other replicas have it: all from
     /// there on is to be copied again. The only replica keeps what it has.
-    pub(crate) fn found_damage(&mut self, from: Offset) -> bool {
+    pub(crate) fn mark_corrupt(&mut self, from: Offset) -> bool {
         self.corrupt_segment = self
             .corrupt_segment
             .max(Some(from))
-            .filter(|_| self.settings.place.replicas.len() == 1);
-        if !self.is_here() || self.settings.place.replicas.len() == 1 {
+            .filter(|_| self.settings.partition_state.replicas.len() == 1);
+        if !self.is_attached() || self.settings.partition_state.replicas.len() == 1 {
             return false;
         }
         self.step(Event::CorruptionFound(from));
@@ -23,31 +23,33 @@ impl Partition {
     /// From where on records claim a later leader epoch than the present one, if any do. That epoch has rotted: no
     /// checksum covers it, and a start has believed it. A leader that does not know it takes such a log for a part of
     /// its own, and what it sends then seems to be older.
-    pub(super) fn rotten_from(&self) -> Option<Offset> {
-        let (_, end) = self.log.end_offset_for_epoch(self.settings.place.leader_epoch)?;
+    pub(super) fn future_epoch_offset(&self) -> Option<Offset> {
+        let (_, end) = self.log.end_offset_for_epoch(self.settings.partition_state.leader_epoch)?;
         (end < self.log.state().end()).then_some(end)
     }
 
     /// Whether there is something to copy again.
-    pub(crate) fn is_damaged(&self) -> bool {
+    pub(crate) fn needs_refetch(&self) -> bool {
         self.replica.corrupt_from().is_some()
     }
 
     /// Whether a read found a corrupt batch that has been neither replaced nor deleted since.
     pub(crate) fn has_corrupt_batch(&self) -> bool {
-        self.is_damaged() || self.corrupt_segment.is_some_and(|base| self.log.has_segment_at(base))
+        self.needs_refetch()
+            || self.corrupt_segment.is_some_and(|base| self.log.has_segment_at(base))
     }
 
     /// Whether the controller is to be asked to take this replica's standing away. A leader keeps it while
     /// nobody is in sync who could lead.
-    pub(crate) fn may_give_up(&self) -> bool {
-        let place = &self.settings.place;
-        place.relies_on(self.settings.me)
-            && (place.leader != Some(self.settings.me) || place.isr.len() > 1)
+    pub(crate) fn should_resign(&self) -> bool {
+        let partition_state = &self.settings.partition_state;
+        partition_state.relies_on(self.settings.broker_id)
+            && (partition_state.leader != Some(self.settings.broker_id)
+                || partition_state.isr.len() > 1)
     }
 
     /// Has what is damaged and all behind it cut off, if nobody counts on it any more; says whether.
-    pub(crate) fn cut_damage(&mut self) -> bool {
+    pub(crate) fn plan_corruption_truncation(&mut self) -> bool {
         if self.jobs.is_flushing || self.planned_truncation().is_some() {
             return false;
         }

@@ -9,45 +9,45 @@ use crate::ids::PartitionId;
 /// The partitions of one fetch session that have something to tell. Shared by the shard of the session and
 /// those of the partitions.
 #[derive(Default)]
-pub(crate) struct DirtyPartitions(Mutex<Kept>);
+pub(crate) struct DirtyPartitions(Mutex<Inner>);
 
 #[derive(Default)]
-struct Kept {
+struct Inner {
     partitions: BTreeSet<PartitionId>,
     /// Some of it is worth an answer.
     is_urgent: bool,
-    waiting: Weak<FetchWait>,
+    waiter: Weak<FetchWait>,
 }
 
 impl DirtyPartitions {
     /// What there is to tell, once.
     pub(crate) fn take(&self) -> BTreeSet<PartitionId> {
-        let mut kept = self.kept();
-        kept.is_urgent = false;
-        std::mem::take(&mut kept.partitions)
+        let mut inner = self.lock();
+        inner.is_urgent = false;
+        std::mem::take(&mut inner.partitions)
     }
 
     /// Has urgent news wake `wait`; at once if there are some.
-    pub(crate) fn wake(&self, wait: &Arc<FetchWait>) {
-        let mut kept = self.kept();
-        kept.waiting = Arc::downgrade(wait);
-        if kept.is_urgent {
+    pub(crate) fn wake_if_urgent(&self, wait: &Arc<FetchWait>) {
+        let mut inner = self.lock();
+        inner.waiter = Arc::downgrade(wait);
+        if inner.is_urgent {
             wait.wake();
         }
     }
 
-    fn tell(&self, id: PartitionId, is_urgent: bool) {
-        let mut kept = self.kept();
-        kept.partitions.insert(id);
+    fn mark_dirty(&self, id: PartitionId, is_urgent: bool) {
+        let mut inner = self.lock();
+        inner.partitions.insert(id);
         if is_urgent {
-            kept.is_urgent = true;
-            if let Some(wait) = kept.waiting.upgrade() {
+            inner.is_urgent = true;
+            if let Some(wait) = inner.waiter.upgrade() {
                 wait.wake();
             }
         }
     }
 
-    fn kept(&self) -> MutexGuard<'_, Kept> {
+    fn lock(&self) -> MutexGuard<'_, Inner> {
         // Whoever panicked in between left a set that is as good as before.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -55,21 +55,21 @@ impl DirtyPartitions {
 
 /// The fetch sessions that a partition tells its news.
 #[derive(Default)]
-pub(crate) struct Followers(Vec<Weak<DirtyPartitions>>);
+pub(crate) struct FollowerSessions(Vec<Weak<DirtyPartitions>>);
 
-impl Followers {
+impl FollowerSessions {
     /// From now on this session is told.
-    pub(crate) fn add(&mut self, news: &Arc<DirtyPartitions>) {
-        if !self.0.iter().any(|known| known.as_ptr() == Arc::as_ptr(news)) {
-            self.0.retain(|known| known.strong_count() > 0);
-            self.0.push(Arc::downgrade(news));
+    pub(crate) fn add(&mut self, session: &Arc<DirtyPartitions>) {
+        if !self.0.iter().any(|existing| existing.as_ptr() == Arc::as_ptr(session)) {
+            self.0.retain(|existing| existing.strong_count() > 0);
+            self.0.push(Arc::downgrade(session));
         }
     }
 
     /// Tells all; an answer waits only for what is urgent.
-    pub(crate) fn tell(&self, id: PartitionId, is_urgent: bool) {
-        for news in self.0.iter().filter_map(Weak::upgrade) {
-            news.tell(id, is_urgent);
+    pub(crate) fn notify(&self, id: PartitionId, is_urgent: bool) {
+        for session in self.0.iter().filter_map(Weak::upgrade) {
+            session.mark_dirty(id, is_urgent);
         }
     }
 }
@@ -78,7 +78,7 @@ impl Followers {
 mod tests {
     use std::sync::Arc;
 
-    use super::{DirtyPartitions, Followers};
+    use super::{DirtyPartitions, FollowerSessions};
     use crate::partition::{FetchWait, PartitionId};
 
     fn id(index: i32) -> PartitionId {
@@ -94,33 +94,34 @@ mod tests {
     }
 
     #[test]
-    fn news_are_kept_until_they_are_taken_and_wake_only_if_urgent() {
-        let (news, mut followers) = (Arc::new(DirtyPartitions::default()), Followers::default());
-        followers.add(&news);
-        followers.add(&news);
-        followers.tell(id(1), false);
+    fn changes_are_kept_until_taken_and_only_urgent_ones_wake() {
+        let (session, mut sessions) =
+            (Arc::new(DirtyPartitions::default()), FollowerSessions::default());
+        sessions.add(&session);
+        sessions.add(&session);
+        sessions.notify(id(1), false);
         let wait = FetchWait::new(1);
-        news.wake(&wait);
+        session.wake_if_urgent(&wait);
         assert!(!is_ready(&wait));
-        followers.tell(id(2), true);
+        sessions.notify(id(2), true);
         assert!(is_ready(&wait));
-        let before_it_is_asked = FetchWait::new(1);
-        news.wake(&before_it_is_asked);
-        assert!(is_ready(&before_it_is_asked));
-        assert_eq!(news.take().into_iter().collect::<Vec<_>>(), [id(1), id(2)]);
-        assert!(news.take().is_empty());
-        let again = FetchWait::new(1);
-        news.wake(&again);
-        assert!(!is_ready(&again));
+        let late_wait = FetchWait::new(1);
+        session.wake_if_urgent(&late_wait);
+        assert!(is_ready(&late_wait));
+        assert_eq!(session.take().into_iter().collect::<Vec<_>>(), [id(1), id(2)]);
+        assert!(session.take().is_empty());
+        let next_wait = FetchWait::new(1);
+        session.wake_if_urgent(&next_wait);
+        assert!(!is_ready(&next_wait));
     }
 
     #[test]
-    fn a_session_that_is_gone_is_told_nothing() {
-        let mut followers = Followers::default();
+    fn dropped_sessions_are_pruned() {
+        let mut sessions = FollowerSessions::default();
         for _ in 0..100 {
-            followers.add(&Arc::new(DirtyPartitions::default()));
+            sessions.add(&Arc::new(DirtyPartitions::default()));
         }
-        followers.tell(id(1), true);
-        assert_eq!(followers.0.len(), 1);
+        sessions.notify(id(1), true);
+        assert_eq!(sessions.0.len(), 1);
     }
 }

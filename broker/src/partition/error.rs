@@ -7,7 +7,7 @@ use crate::errors::KafkaCode;
 
 /// Why a partition is not there.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum Missing {
+pub(crate) enum PartitionUnavailable {
     /// There is no such topic or partition; or not any more.
     #[error("the partition does not exist")]
     Unknown,
@@ -25,7 +25,7 @@ pub(crate) enum Missing {
     Stopping,
 }
 
-impl KafkaCode for Missing {
+impl KafkaCode for PartitionUnavailable {
     fn code(&self) -> ErrorCode {
         match self {
             Self::Unknown => ErrorCode::UnknownTopicOrPartition,
@@ -38,17 +38,17 @@ impl KafkaCode for Missing {
 
 /// Why a batch was not appended.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum Refused {
+pub(crate) enum AppendRejection {
     #[error(transparent)]
     Append(#[from] AppendError),
     #[error(transparent)]
-    Missing(#[from] Missing),
+    Unavailable(#[from] PartitionUnavailable),
     /// `klamm.storage.limit.bytes` is reached.
     #[error(
         "the broker's storage limit is reached{}; hint: lower retention, or raise the Cluster's \
          storage.size (klamm.storage.limit.bytes)",
-        bucket.as_ref().map_or(String::new(), |why| format!(
-            ", and segments cannot be uploaded to the bucket: {why}"
+        bucket.as_ref().map_or(String::new(), |reason| format!(
+            ", and segments cannot be uploaded to the bucket: {reason}"
         ))
     )]
     StorageLimit {
@@ -63,20 +63,20 @@ pub(crate) enum Refused {
     Unvalidated(String),
     /// The cluster is a read-only copy.
     #[error("this cluster is a read-only copy; hint: produce to the cluster that owns the bucket")]
-    Copy,
+    ReadOnlyCopy,
     /// Fewer replicas are in sync than `min.insync.replicas` asks for.
-    #[error("{in_sync} replica(s) are in sync, but min.insync.replicas is {wanted}")]
-    NotEnoughReplicas { in_sync: usize, wanted: i32 },
+    #[error("{in_sync} replica(s) are in sync, but min.insync.replicas is {min_isr}")]
+    NotEnoughReplicas { in_sync: usize, min_isr: i32 },
 }
 
-impl KafkaCode for Refused {
+impl KafkaCode for AppendRejection {
     fn code(&self) -> ErrorCode {
         match self {
             Self::Append(error) => error.code(),
-            Self::Missing(missing) => missing.code(),
+            Self::Unavailable(error) => error.code(),
             // Retriable: the client tries again, and finds room once retention has made some.
             Self::StorageLimit { .. } => ErrorCode::KafkaStorageError,
-            Self::Copy => ErrorCode::PolicyViolation,
+            Self::ReadOnlyCopy => ErrorCode::PolicyViolation,
             Self::Unverified(ErrorCode::ProducerFenced) => ErrorCode::InvalidProducerEpoch,
             // As in Kafka: not all producers retry a coordinator's errors in a Produce response.
             Self::Unverified(code) if code.is_retriable() => ErrorCode::NotEnoughReplicas,

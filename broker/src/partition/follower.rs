@@ -4,15 +4,15 @@
 
 use std::time::Duration;
 
+use engine::fetch_session::PartitionFetch;
 use engine::replication::follower;
 use engine::replication::replica::{Event, TruncationKind};
-use engine::session::Wanted;
 use engine::{LeaderEpoch, Now, Offset};
 use storage::RemoveJob;
 use wire::ErrorCode;
 use wire::fetch::response::PartitionData;
 
-use super::{Counts, FetcherKey, Partition, Settings};
+use super::{FetcherKey, FlushPolicy, Partition, Settings};
 
 /// The offsets in the current leader's last response.
 #[derive(Default)]
@@ -23,44 +23,45 @@ pub(super) struct LeaderOffsets {
 
 /// What became of a leader's answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Copied {
+pub(crate) enum FetchOutcome {
     /// Nothing to write.
-    Nothing,
+    NoRecords,
     /// Records are queued for the next write.
     Records,
     /// The log is to be cut: nothing is added until the checkpoints allow for it and it is
     /// ([`Partition::start_truncation`]).
-    Cut,
+    Truncate,
     /// What follows is in the bucket alone: the log is to begin behind that.
-    Behind,
+    ResetToRemoteEnd,
 }
 
 impl Partition {
     /// Where it is to be copied from, if it is.
     pub(crate) fn fetcher_key(&self) -> Option<FetcherKey> {
-        let is_in_sync = self.settings.place.isr.contains(&self.settings.me);
+        let is_in_sync = self.settings.partition_state.isr.contains(&self.settings.broker_id);
         Some(FetcherKey::new(self.replica.remote_leader()?, self.settings.durability, is_in_sync))
     }
 
     /// Whether what is copied here is throttled.
-    pub(crate) fn copies_slowly(&self) -> bool {
-        self.settings.copies_slowly && !self.settings.place.isr.contains(&self.settings.me)
+    pub(crate) fn is_follower_throttled(&self) -> bool {
+        self.settings.follower_throttled
+            && !self.settings.partition_state.isr.contains(&self.settings.broker_id)
     }
 
     /// Whether consumers may read here although another leads: everybody knows that this replica is in sync.
-    pub(crate) fn serves_far_readers(&self) -> bool {
-        let Settings { has_far_readers, place, me, .. } = &self.settings;
-        *has_far_readers
+    pub(crate) fn serves_follower_fetch(&self) -> bool {
+        let Settings { follower_fetch_enabled, partition_state, broker_id, .. } = &self.settings;
+        *follower_fetch_enabled
             && !self.is_truncating()
             && self.replica.remote_leader().is_some()
-            && place.isr.contains(me)
+            && partition_state.isr.contains(broker_id)
     }
 
     /// What to ask the leader for; nothing while it refuses, or while a cut is due. For 0 bytes no records are taken of its
     /// answer.
-    pub(crate) fn wants_copied(&mut self, now: Now, max_bytes: i32) -> Option<Wanted> {
-        let may_fetch = self.replica.fetching()?.may_fetch(now) && !self.is_to_be_flushed();
-        may_fetch.then(|| Wanted {
+    pub(crate) fn next_fetch(&mut self, now: Now, max_bytes: i32) -> Option<PartitionFetch> {
+        let may_fetch = self.replica.fetching()?.may_fetch(now) && !self.must_flush_before_fetch();
+        may_fetch.then(|| PartitionFetch {
             fetch_offset: self.log.state().end(),
             max_bytes,
             current_leader_epoch: self.leader_epoch().0,
@@ -71,96 +72,106 @@ impl Partition {
 
     /// Whether the leader must not be asked before the log is on disk. Below its watermark nobody joins those in
     /// sync: until there a replica copies as fast as it can.
-    pub(crate) fn is_to_be_flushed(&self) -> bool {
+    pub(crate) fn must_flush_before_fetch(&self) -> bool {
         let end = self.log.state().end();
-        let counts_when_flushed = match self.fetcher_key().map(|key| key.counts) {
-            None | Some(Counts::Written) => false,
-            Some(Counts::Flushed) => true,
-            Some(Counts::FlushedToJoin) => end >= self.leader_offsets.high_watermark,
+        let requires_flush = match self.fetcher_key().map(|key| key.flush_policy) {
+            None | Some(FlushPolicy::NoFlush) => false,
+            Some(FlushPolicy::BeforeEachFetch) => true,
+            Some(FlushPolicy::BeforeJoiningIsr) => end >= self.leader_offsets.high_watermark,
         };
-        counts_when_flushed && self.log.flushed_offset() < end
+        requires_flush && self.log.flushed_offset() < end
     }
 
     /// Until when nothing is asked for because the leader has refused.
-    pub(crate) fn refused_until(&mut self, now: Now) -> Option<Duration> {
+    pub(crate) fn fetch_backoff_until(&mut self, now: Now) -> Option<Duration> {
         let follower = self.replica.fetching()?;
-        (!follower.may_fetch(now)).then(|| follower.not_before())
+        (!follower.may_fetch(now)).then(|| follower.next_fetch_at())
     }
 
     /// Takes the leader's answer to what was `asked` ([`Partition::wants_copied`]). One to another question than would be
     /// asked now is passed over: the log was cut meanwhile, or somebody else led.
     pub(crate) fn append_as_follower(
         &mut self,
-        asked: &Wanted,
+        request: &PartitionFetch,
         data: &PartitionData,
         now: Now,
-    ) -> Copied {
-        let is_todays = asked.fetch_offset == self.log.state().end()
+    ) -> FetchOutcome {
+        let is_current = request.fetch_offset == self.log.state().end()
             && !self.scheduled.write_task
-            && asked.current_leader_epoch == self.settings.place.leader_epoch.0;
-        let Some(follow) = self.replica.fetching().filter(|_| is_todays) else {
-            return Copied::Nothing;
+            && request.current_leader_epoch == self.settings.partition_state.leader_epoch.0;
+        let Some(follow) = self.replica.fetching().filter(|_| is_current) else {
+            return FetchOutcome::NoRecords;
         };
-        self.used_at = now.tick;
+        self.last_used_at = now.tick;
         let diverging = (data.diverging_epoch.epoch >= 0 || data.diverging_epoch.end_offset >= 0)
             .then_some((LeaderEpoch(data.diverging_epoch.epoch), data.diverging_epoch.end_offset));
         let error =
             ErrorCode::from_number(data.error_code).unwrap_or(ErrorCode::UnknownServerError);
-        let answer = follower::Answer { error, diverging, log_start: data.log_start_offset };
-        let mut step = follow.answered(&answer, self.log.state(), self.log.epochs(), now);
-        if step == follower::Step::Append
-            && answer.log_start >= 0
+        let response =
+            follower::PartitionResponse { error, diverging, log_start: data.log_start_offset };
+        let mut step = follow.on_response(&response, self.log.state(), self.log.epochs(), now);
+        if step == follower::FollowerAction::Append
+            && response.log_start >= 0
             && self.must_restart(data.high_watermark)
         {
-            step = follower::Step::StartAgain { at: answer.log_start, is_committed: false };
+            step = follower::FollowerAction::ResetLog {
+                at: response.log_start,
+                loses_committed: false,
+            };
         }
         match step {
-            follower::Step::Nothing => {
+            follower::FollowerAction::Retry => {
                 tracing::debug!(
                     partition = %self.name(),
                     error = error.name(),
                     "replica fetch failed; will retry"
                 );
-                Copied::Nothing
+                FetchOutcome::NoRecords
             }
-            follower::Step::Cut { .. } | follower::Step::StartAgain { .. }
+            follower::FollowerAction::Truncate { .. }
+            | follower::FollowerAction::ResetLog { .. }
                 if self.jobs.is_flushing =>
             {
                 // It would write down what is cut.
                 if let Some(follow) = self.replica.fetching() {
-                    follow.failed(now);
+                    follow.on_failure(now);
                 }
-                Copied::Nothing
+                FetchOutcome::NoRecords
             }
-            follower::Step::Cut { to, is_committed } => {
-                self.plan_truncation(to, TruncationKind::Suffix, is_committed);
-                Copied::Cut
+            follower::FollowerAction::Truncate { to, loses_committed: removes_committed } => {
+                self.plan_truncation(to, TruncationKind::Suffix, removes_committed);
+                FetchOutcome::Truncate
             }
-            follower::Step::StartAgain { at, is_committed } => {
-                self.plan_truncation(at, TruncationKind::Full, is_committed);
-                Copied::Cut
+            follower::FollowerAction::ResetLog { at, loses_committed: removes_committed } => {
+                self.plan_truncation(at, TruncationKind::Full, removes_committed);
+                FetchOutcome::Truncate
             }
-            follower::Step::BeginBehind => {
+            follower::FollowerAction::ResetToRemoteEnd => {
                 self.step(Event::MovedToRemote);
-                Copied::Behind
+                FetchOutcome::ResetToRemoteEnd
             }
-            follower::Step::Append => self.append_copied(asked, data, now),
+            follower::FollowerAction::Append => self.append_fetched(request, data, now),
         }
     }
 
-    fn append_copied(&mut self, asked: &Wanted, data: &PartitionData, now: Now) -> Copied {
+    fn append_fetched(
+        &mut self,
+        request: &PartitionFetch,
+        data: &PartitionData,
+        now: Now,
+    ) -> FetchOutcome {
         // A leader sends one batch although none was asked for (KIP-74).
-        let records = data.records.iter().filter(|_| asked.max_bytes > 0);
-        self.log.set_has_readers(self.settings.has_far_readers);
-        for piece in records.flat_map(wire::Records::chunks) {
-            if let Err(error) = self.log.admit_fetched(piece, now) {
+        let records = data.records.iter().filter(|_| request.max_bytes > 0);
+        self.log.set_has_readers(self.settings.follower_fetch_enabled);
+        for chunk in records.flat_map(wire::Records::chunks) {
+            if let Err(error) = self.log.admit_fetched(chunk, now) {
                 tracing::error!(
                     partition = %self.name(),
                     %error,
                     "cannot append records fetched from the leader"
                 );
                 if let Some(follow) = self.replica.fetching() {
-                    follow.failed(now);
+                    follow.on_failure(now);
                 }
                 break;
             }
@@ -169,13 +180,13 @@ impl Partition {
         self.commit(data.high_watermark);
         self.leader_offsets.start = data.log_start_offset;
         // Also what came before a damaged batch.
-        if self.log.queued_bytes() > 0 { Copied::Records } else { Copied::Nothing }
+        if self.log.queued_bytes() > 0 { FetchOutcome::Records } else { FetchOutcome::NoRecords }
     }
 
     /// Moves the start to the leader's, as far as is committed. The job removes what lies before it.
-    pub(crate) fn follow_start(&mut self) -> Option<RemoveJob> {
-        let is_behind = self.leader_offsets.start > self.log.state().start();
-        (is_behind && self.fetcher_key().is_some())
+    pub(crate) fn follow_leader_start(&mut self) -> Option<RemoveJob> {
+        let is_lagging = self.leader_offsets.start > self.log.state().start();
+        (is_lagging && self.fetcher_key().is_some())
             .then(|| self.log.advance_start(self.leader_offsets.start))?
     }
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use engine::{Now, Offset};
-use storage::{CompactJob, RemoveJob, Replaced};
+use storage::{CompactJob, RemoveJob, SegmentReplacement};
 
 use super::Partition;
 
@@ -38,13 +38,13 @@ impl Partition {
 
     /// Whether the active segment must be rolled so that retention can delete it.
     pub(crate) fn has_expired(&self, now: Now) -> bool {
-        self.log.has_expired(now)
+        self.log.all_segments_expired(now)
     }
 
     /// Expires idle producers and applies retention. The job deletes the files.
     pub(crate) fn apply_retention(&mut self, now: Now) -> Option<RemoveJob> {
         self.log.expire_producers(now);
-        let removal = self.log.retain(now);
+        let removal = self.log.apply_retention(now);
         if removal.is_some() {
             self.wake_all();
         }
@@ -60,7 +60,7 @@ impl Partition {
 
     /// Whether a producer snapshot waits for the next flush.
     pub(crate) fn has_unwritten_snapshots(&self) -> bool {
-        self.log.owes_snapshots()
+        self.log.has_pending_snapshots()
     }
 
     /// How long the files of a deleted segment stay, so that reads in progress can finish.
@@ -71,22 +71,22 @@ impl Partition {
     /// Registers a job that deletes segments, without the files that the log uses again. Returns `None` if the partition is
     /// closed. Otherwise, [`Self::file_job_ended`] must follow.
     pub(crate) fn begin_removal(&mut self, job: RemoveJob) -> Option<RemoveJob> {
-        self.begin_file_job().then(|| job.sparing(&self.log))
+        self.begin_file_job().then(|| job.excluding_live_segments(&self.log))
     }
 
     /// Registers the next step of a compaction, unless it was interrupted. [`Self::file_job_ended`] must follow.
     pub(crate) fn begin_compaction_step(&mut self, job: &CompactJob) -> bool {
-        self.log.is_compacted_by(job) && self.begin_file_job()
+        self.log.is_compaction_active(job) && self.begin_file_job()
     }
 
     fn begin_file_job(&mut self) -> bool {
-        self.jobs.removing += u32::from(self.is_here());
-        self.is_here()
+        self.jobs.removal_jobs += u32::from(self.is_attached());
+        self.is_attached()
     }
 
     /// Reports the end of a removal or a compaction step, whether or not it succeeded.
     pub(crate) fn file_job_ended(&mut self) {
-        self.jobs.removing -= 1;
+        self.jobs.removal_jobs -= 1;
         self.jobs.done.notify_waiters();
     }
 
@@ -98,19 +98,20 @@ impl Partition {
     /// Begins a pass over the log, if there is enough to gain. The keys may take so many bytes.
     pub(crate) fn compact_job(&mut self, now: Now, keys_bytes_max: usize) -> Option<CompactJob> {
         let job = self.log.compact_job(now, keys_bytes_max)?;
-        let place = &self.settings.place;
-        let are_all_in_sync = place.replicas.iter().all(|id| place.isr.contains(id));
+        let partition_state = &self.settings.partition_state;
+        let all_in_sync =
+            partition_state.replicas.iter().all(|id| partition_state.isr.contains(id));
         // One that was away for longer than deletions are told would bring back what was deleted.
-        Some(if are_all_in_sync { job } else { job.keeping_tombstones() })
+        Some(if all_in_sync { job } else { job.retaining_tombstones() })
     }
 
     /// Switches to the segments that a compaction step wrote.
-    pub(crate) fn apply_compaction(&mut self, replaced: Replaced) {
-        self.log.compacted(replaced);
+    pub(crate) fn apply_compaction(&mut self, replaced: SegmentReplacement) {
+        self.log.apply_compaction(replaced);
     }
 
     pub(crate) fn end_compaction(&mut self, job: &CompactJob) {
-        self.log.compaction_ended(job);
+        self.log.finish_compaction(job);
     }
 
     /// The size of the tail cache.
@@ -134,10 +135,10 @@ impl Partition {
     }
 
     /// Closes the files of a partition that nobody used since `idle`.
-    pub(crate) fn rest(&mut self, now: Now, idle: Duration) {
+    pub(crate) fn close_files_if_idle(&mut self, now: Now, idle_timeout: Duration) {
         if !self.scheduled.write
             && !self.jobs.is_flushing
-            && now.tick.saturating_sub(self.used_at) >= idle
+            && now.tick.saturating_sub(self.last_used_at) >= idle_timeout
         {
             self.log.release_files();
         }

@@ -39,26 +39,26 @@ use engine::replication::replica::{Event, Facts, Replica, State};
 use engine::{LeaderEpoch, Now, Offset, TopicPartition};
 use storage::PartitionLog;
 
-use self::append::Ack;
+use self::append::PendingAck;
 use self::follower::LeaderOffsets;
-use self::wait::Uncommitted;
+use self::wait::UncommittedWrites;
 use crate::ids::PartitionId;
 
 #[cfg(test)]
-pub(crate) use self::append::Appended;
-pub(crate) use self::append::{Acks, AppendOutcome, FlushWanted};
-pub(crate) use self::dirty_partitions::{DirtyPartitions, Followers};
-pub(crate) use self::error::{Missing, Refused};
-pub(crate) use self::fetcher_key::{Counts, FetcherKey};
+pub(crate) use self::append::AppendResult;
+pub(crate) use self::append::{Acks, AppendOutcome, FlushSchedule};
+pub(crate) use self::dirty_partitions::{DirtyPartitions, FollowerSessions};
+pub(crate) use self::error::{AppendRejection, PartitionUnavailable};
+pub(crate) use self::fetcher_key::{FetcherKey, FlushPolicy};
 pub(crate) use self::flush::{
-    FLUSHED_TOGETHER_MIN, current_flush_ended, flush, flush_after, flush_all, flushed, jobs_ended,
-    resume_flush,
+    BULK_FLUSH_MIN_LOGS, flush, flush_after, flush_all, resume_flush, wait_for_current_flush,
+    wait_for_jobs, wait_until_flushed,
 };
-pub(crate) use self::follower::Copied;
-pub(crate) use self::read::{Location, View};
+pub(crate) use self::follower::FetchOutcome;
+pub(crate) use self::read::{FetchIsolation, Location};
 pub(crate) use self::settings::Settings;
 pub(crate) use self::tier::UploadBacklog;
-pub(crate) use self::wait::{FetchWait, Readers};
+pub(crate) use self::wait::{FetchWait, FetchWaiters};
 
 /// A partition, shared by the tasks of its shard. Never borrowed across an await.
 pub(crate) type PartitionRef = Rc<RefCell<Partition>>;
@@ -70,17 +70,17 @@ pub(crate) struct Partition {
     settings: Settings,
     replica: Replica,
     /// Producers that wait for the whole ISR.
-    acks: VecDeque<Ack>,
+    isr_acks: VecDeque<PendingAck>,
     /// Producers that wait only for this replica.
-    own_acks: VecDeque<Ack>,
+    leader_acks: VecDeque<PendingAck>,
     /// Consumers that wait for records.
-    readers: Readers,
+    consumer_waiters: FetchWaiters,
     /// Followers without a fetch session that wait for records.
-    copiers: Readers,
+    follower_waiters: FetchWaiters,
     /// The fetch sessions of followers.
-    followers: Followers,
+    follower_sessions: FollowerSessions,
     /// The bytes to credit to waiting consumers as the high watermark advances.
-    uncommitted: Uncommitted,
+    uncommitted: UncommittedWrites,
     leader_offsets: LeaderOffsets,
     remote_check: tier::RemoteCheck,
     /// The newest segment with a corrupt batch, if there is no other replica to copy it from.
@@ -92,20 +92,20 @@ pub(crate) struct Partition {
     /// The index of its topic's counters.
     metrics_index: usize,
     /// Monotonic time of the last append or read.
-    used_at: Duration,
+    last_used_at: Duration,
 }
 
 impl Partition {
     pub(crate) fn new(id: PartitionId, log: PartitionLog, settings: Settings, now: Now) -> Self {
         let mut partition = Self {
             id,
-            replica: Replica::new(settings.me),
-            acks: VecDeque::new(),
-            own_acks: VecDeque::new(),
-            readers: Readers::default(),
-            copiers: Readers::default(),
-            followers: Followers::default(),
-            uncommitted: Uncommitted::new(log.state().end()),
+            replica: Replica::new(settings.broker_id),
+            isr_acks: VecDeque::new(),
+            leader_acks: VecDeque::new(),
+            consumer_waiters: FetchWaiters::default(),
+            follower_waiters: FetchWaiters::default(),
+            follower_sessions: FollowerSessions::default(),
+            uncommitted: UncommittedWrites::new(log.state().end()),
             leader_offsets: LeaderOffsets::default(),
             remote_check: tier::RemoteCheck::default(),
             corrupt_segment: None,
@@ -113,11 +113,11 @@ impl Partition {
             jobs: flush::Jobs::default(),
             scheduled: scheduling::Scheduled::default(),
             metrics_index: 0,
-            used_at: now.tick,
+            last_used_at: now.tick,
             log,
             settings,
         };
-        partition.log.set_tiered(partition.settings.tier.as_ref());
+        partition.log.set_remote_state(partition.settings.tier.as_ref());
         partition.check_readded(None);
         partition.step_from(Event::Assigned, None);
         partition
@@ -133,11 +133,11 @@ impl Partition {
 
     /// The leader, ISR and replicas in the metadata that was applied last.
     pub(crate) fn assignment(&self) -> &engine::metadata::Partition {
-        &self.settings.place
+        &self.settings.partition_state
     }
 
     pub(crate) fn leader_epoch(&self) -> LeaderEpoch {
-        self.settings.place.leader_epoch
+        self.settings.partition_state.leader_epoch
     }
 
     pub(crate) fn log_config(&self) -> &Arc<LogConfig> {
@@ -146,7 +146,7 @@ impl Partition {
 
     /// Whether the cluster is a read-only copy of another cluster's bucket.
     pub(crate) fn is_read_only(&self) -> bool {
-        self.settings.is_copy
+        self.settings.is_read_only
     }
 
     /// The error that took the log offline, if any.
@@ -168,7 +168,7 @@ impl Partition {
     }
 
     /// Whether the partition still has its log.
-    pub(crate) fn is_here(&self) -> bool {
+    pub(crate) fn is_attached(&self) -> bool {
         !matches!(self.replica.state(), State::Closed)
     }
 
@@ -191,26 +191,30 @@ impl Partition {
         if *self.log.config() != *settings.log {
             self.log.set_config(Arc::clone(&settings.log));
         }
-        let before = std::mem::replace(&mut self.settings, settings);
-        self.log.set_tiered(self.settings.tier.as_ref());
-        self.check_readded(Some(&before.place));
-        self.step_from(Event::Assigned, Some(&before));
+        let previous = std::mem::replace(&mut self.settings, settings);
+        self.log.set_remote_state(self.settings.tier.as_ref());
+        self.check_readded(Some(&previous.partition_state));
+        self.step_from(Event::Assigned, Some(&previous));
         if self.is_leader() {
             // Re-evaluate followers that left the ISR.
-            self.followers.tell(self.id, true);
+            self.follower_sessions.notify(self.id, true);
             self.advance();
         }
     }
 
     /// Closes the partition and returns its log, to be closed or deleted. Waiting requests fail with `reason`.
     /// Tasks that still hold the partition see `empty` instead.
-    pub(crate) fn give_up(&mut self, empty: PartitionLog, reason: &Missing) -> PartitionLog {
+    pub(crate) fn detach_log(
+        &mut self,
+        placeholder: PartitionLog,
+        reason: &PartitionUnavailable,
+    ) -> PartitionLog {
         self.step(Event::Close);
-        self.send_away(reason);
+        self.fail_pending_appends(reason);
         self.wake_all();
         // A running flush no longer matters to the tasks that wait for it.
         self.jobs.done.notify_waiters();
-        std::mem::replace(&mut self.log, empty)
+        std::mem::replace(&mut self.log, placeholder)
     }
 
     /// Applies an event other than a new assignment.
@@ -226,18 +230,18 @@ impl Partition {
     fn step_from(&mut self, event: Event, before: Option<&Settings>) {
         let end = self.log.state().end();
         let facts = Facts {
-            assignment: &self.settings.place,
+            assignment: &self.settings.partition_state,
             end,
             high_watermark: self.log.state().high_watermark(),
             is_writing: self.log.has_write_job(),
             has_failed: self.log.failure().is_some(),
-            may_lack_remote: self.may_lack(before),
+            may_lack_remote: self.may_lack_remote_data(before),
         };
         let effects = self.replica.step(event, &facts);
         if effects.discard_appends {
-            self.log.forget_unstaged();
+            self.log.discard_unstaged();
             // The next leader may still commit them, so this error must be one that clients retry.
-            self.send_away(&Missing::NotLeader);
+            self.fail_pending_appends(&PartitionUnavailable::NotLeader);
         }
         if effects.begin_epoch {
             // A consumer may ask where the epoch starts even if it has no records (KIP-320).
@@ -247,13 +251,13 @@ impl Partition {
             // After an unclean election, the new leader's log may end below the previous high watermark.
             self.leader_offsets = LeaderOffsets::default();
             self.remote_check.reset = None;
-            if let Some(from) = self.rotten_from() {
+            if let Some(from) = self.future_epoch_offset() {
                 tracing::error!(
                     partition = %self.name(),
                     from,
                     "log is corrupt: it has records from a future leader epoch"
                 );
-                self.found_damage(from);
+                self.mark_corrupt(from);
             }
             self.wake_all();
         }

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use engine::log::{Epochs, Producers};
-use engine::tier::Tier;
+use engine::tier::ManifestPointer;
 use engine::{LeaderEpoch, Now, Offset};
 use storage::{
-    AbortedSearch, FileRead, Read, ReadError, ReadRequest, TimestampQuery, TimestampSearch,
+    AbortedSearch, FileRead, ReadError, ReadRequest, ReadSource, TimestampQuery, TimestampSearch,
 };
 
 use super::{DirtyPartitions, FetchWait, Partition};
@@ -24,32 +24,32 @@ pub(crate) struct Offsets {
 
 /// Which records a reader gets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum View {
+pub(crate) enum FetchIsolation {
     /// Up to the high watermark.
-    Committed,
+    HighWatermark,
     /// Up to the last stable offset, with the aborted transactions.
-    Stable,
+    TxnCommitted,
     /// Up to the log end offset, for a follower.
-    All,
+    LogEnd,
     /// Up to the log end offset, with the aborted transactions, for a coordinator that loads its state.
     Replay,
 }
 
 impl Offsets {
     /// The end of the records in a view.
-    pub(crate) fn limit(&self, view: View) -> Offset {
+    pub(crate) fn limit(&self, view: FetchIsolation) -> Offset {
         match view {
-            View::Committed => self.high_watermark,
-            View::Stable => self.last_stable,
-            View::All | View::Replay => self.end,
+            FetchIsolation::HighWatermark => self.high_watermark,
+            FetchIsolation::TxnCommitted => self.last_stable,
+            FetchIsolation::LogEnd | FetchIsolation::Replay => self.end,
         }
     }
 
     /// The offset whose advance wakes the readers of a view.
-    pub(crate) fn watched(&self, view: View) -> Offset {
+    pub(crate) fn watched(&self, view: FetchIsolation) -> Offset {
         match view {
-            View::Committed | View::Stable => self.high_watermark,
-            View::All | View::Replay => self.end,
+            FetchIsolation::HighWatermark | FetchIsolation::TxnCommitted => self.high_watermark,
+            FetchIsolation::LogEnd | FetchIsolation::Replay => self.end,
         }
     }
 }
@@ -60,7 +60,7 @@ pub(crate) enum Location {
     Memory(Vec<bytes::Bytes>),
     File(FileRead),
     /// Below the local start offset. There is no manifest while the metadata lags behind the log.
-    Remote(Option<Tier>),
+    Remote(Option<ManifestPointer>),
 }
 
 /// The result of [`Partition::read`].
@@ -89,15 +89,15 @@ impl Partition {
         from: Offset,
         max_bytes: usize,
         at_least_one: bool,
-        view: View,
+        isolation: FetchIsolation,
         now: Now,
     ) -> ReadOutcome {
-        self.used_at = now.tick;
-        if matches!(view, View::Committed | View::Stable) {
-            self.log.note_consumer();
+        self.last_used_at = now.tick;
+        if matches!(isolation, FetchIsolation::HighWatermark | FetchIsolation::TxnCommitted) {
+            self.log.record_consumer_read();
         }
         let offsets = self.offsets();
-        let limit = offsets.limit(view);
+        let limit = offsets.limit(isolation);
         // A consumer's position may be between the limit and the end of the log. It waits there.
         let result = if (limit..=offsets.end).contains(&from) {
             Ok(Location::Memory(Vec::new()))
@@ -105,8 +105,10 @@ impl Partition {
             self.locate(ReadRequest { from, limit, max_bytes, at_least_one })
         };
         let is_local = matches!(result, Ok(Location::Memory(_) | Location::File(_)));
-        let aborted = match view {
-            View::Stable | View::Replay if is_local => self.log.search_aborted(from, limit),
+        let aborted = match isolation {
+            FetchIsolation::TxnCommitted | FetchIsolation::Replay if is_local => {
+                self.log.search_aborted(from, limit)
+            }
             _ => None,
         };
         ReadOutcome { result, offsets, aborted }
@@ -115,9 +117,9 @@ impl Partition {
     /// Like [`Self::read`], for background work that does not count as use of the partition.
     pub(crate) fn locate(&mut self, request: ReadRequest) -> Result<Location, ReadError> {
         Ok(match self.log.read(request)? {
-            Read::Memory(chunks) => Location::Memory(chunks),
-            Read::File(file) => Location::File(file),
-            Read::Bucket => Location::Remote(self.settings.tier),
+            ReadSource::Memory(chunks) => Location::Memory(chunks),
+            ReadSource::File(file) => Location::File(file),
+            ReadSource::Remote => Location::Remote(self.settings.tier),
         })
     }
 
@@ -125,29 +127,33 @@ impl Partition {
     pub(crate) fn search_timestamp(
         &self,
         query: TimestampQuery,
-    ) -> (TimestampSearch, Option<Tier>) {
+    ) -> (TimestampSearch, Option<ManifestPointer>) {
         let has_remote = self.log.state().start() < self.log.local_start();
         (self.log.search_timestamp(query), self.settings.tier.filter(|_| has_remote))
     }
 
     /// Credits `wait` with the bytes that become readable in a view. `slot` identifies this partition to it.
-    pub(crate) fn watch(&mut self, view: View, wait: &Arc<FetchWait>, slot: usize) {
+    pub(crate) fn watch(&mut self, view: FetchIsolation, wait: &Arc<FetchWait>, slot: usize) {
         match view {
-            View::Committed | View::Stable => self.readers.watch_slot(wait, slot),
-            View::All | View::Replay => self.copiers.watch_slot(wait, slot),
+            FetchIsolation::HighWatermark | FetchIsolation::TxnCommitted => {
+                self.consumer_waiters.watch_slot(wait, slot)
+            }
+            FetchIsolation::LogEnd | FetchIsolation::Replay => {
+                self.follower_waiters.watch_slot(wait, slot)
+            }
         }
     }
 
     /// Reports all later changes to a follower's fetch session.
     pub(crate) fn watch_session(&mut self, session: &Arc<DirtyPartitions>) {
-        self.followers.add(session);
+        self.follower_sessions.add(session);
     }
 
     /// Everybody who reads is answered now: something else has changed than the end.
     pub(crate) fn wake_all(&mut self) {
-        self.readers.wake_all();
-        self.copiers.wake_all();
-        self.followers.tell(self.id, true);
+        self.consumer_waiters.wake_all();
+        self.follower_waiters.wake_all();
+        self.follower_sessions.notify(self.id, true);
     }
 
     pub(crate) fn producers(&self) -> &Producers {

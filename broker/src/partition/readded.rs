@@ -10,17 +10,17 @@ use super::Partition;
 
 impl Partition {
     /// Updates `may_be_readded`. `before` is the previous assignment that this process saw, if any.
-    pub(super) fn check_readded(&mut self, before: Option<&Assignment>) {
-        let (now, me) = (&self.settings.place, self.settings.me);
+    pub(super) fn check_readded(&mut self, previous: Option<&Assignment>) {
+        let (current, broker_id) = (&self.settings.partition_state, self.settings.broker_id);
         // A removal starts a leader epoch, and adding the replica again is a second change.
-        let may_have_missed_removal = before.is_none_or(|before| {
-            !before.adding.contains(&me)
-                || (now.leader_epoch != before.leader_epoch
-                    && now.partition_epoch > before.partition_epoch + 1)
+        let may_have_missed_removal = previous.is_none_or(|previous| {
+            !previous.adding.contains(&broker_id)
+                || (current.leader_epoch != previous.leader_epoch
+                    && current.partition_epoch > previous.partition_epoch + 1)
         });
         let has_records = self.log.state().end() > self.log.state().start();
-        self.may_be_readded = now.adding.contains(&me)
-            && !now.relies_on(me)
+        self.may_be_readded = current.adding.contains(&broker_id)
+            && !current.relies_on(broker_id)
             && has_records
             && (self.may_be_readded || may_have_missed_removal);
     }

@@ -12,7 +12,7 @@ use engine::log::LogConfig;
 use engine::log::admit::Origin;
 use engine::metadata::Partition as Place;
 use engine::replication::replica::TruncationKind;
-use engine::tier::{ObjectId, Tier};
+use engine::tier::{ManifestPointer, ObjectId};
 use engine::{BrokerId, LeaderEpoch, Now, Offset, TopicPartition};
 use storage::{AppendError, LogDir};
 use tokio::sync::oneshot;
@@ -23,24 +23,24 @@ use world::Disk;
 use world::real::{RealDisk, RealOptions};
 use world::simulated::{Simulation, SimulationOptions};
 
-use super::Copied;
+use super::FetchOutcome;
 use crate::ids::PartitionId;
-use crate::partition::flush::{begin, ended};
-use crate::partition::{Acks, AppendOutcome, Partition, Refused, Settings};
+use crate::partition::flush::{begin_flush, complete_flush};
+use crate::partition::{Acks, AppendOutcome, AppendRejection, Partition, Settings};
 
 fn at(ms: u64) -> Now {
     Now { wall_ms: 0, tick: Duration::from_millis(ms) }
 }
 
 /// Broker 2 follows broker 1.
-fn follower(folder: &Path) -> Partition {
-    follower_on(Arc::new(RealDisk::new(RealOptions::default().boot_id_path)), folder)
+fn follower(dir: &Path) -> Partition {
+    follower_on(Arc::new(RealDisk::new(RealOptions::default().boot_id_path)), dir)
 }
 
-fn follower_on(disk: Arc<dyn Disk>, folder: &Path) -> Partition {
+fn follower_on(disk: Arc<dyn Disk>, dir: &Path) -> Partition {
     let id = PartitionId { topic: Uuid([7; 16]), index: 0 };
     let replicas = vec![BrokerId(1), BrokerId(2)];
-    let place = Place {
+    let partition_state = Place {
         leader: Some(BrokerId(1)),
         leader_epoch: LeaderEpoch(0),
         partition_epoch: 0,
@@ -58,18 +58,18 @@ fn follower_on(disk: Arc<dyn Disk>, folder: &Path) -> Partition {
         flush_records: i64::MAX,
         flush_after: None,
         min_insync_replicas: 1,
-        sends_slowly: false,
-        copies_slowly: false,
-        has_far_readers: false,
-        me: BrokerId(2),
-        place,
+        leader_throttled: false,
+        follower_throttled: false,
+        follower_fetch_enabled: false,
+        broker_id: BrokerId(2),
+        partition_state,
         delete_delay: Duration::ZERO,
         tier: None,
         copy_lag_max_ms: i64::MAX,
-        leaves_bucket: false,
-        is_copy: false,
+        delete_remote_data: false,
+        is_read_only: false,
     };
-    let log_dir = LogDir::open(disk, folder).expect("it is empty");
+    let log_dir = LogDir::open(disk, dir).expect("it is empty");
     let name = TopicPartition::new("orders", id.index);
     let log = log_dir.create(&name, id.topic, Arc::clone(&settings.log));
     Partition::new(id, log, settings, at(0))
@@ -89,11 +89,11 @@ fn batch(offset: Offset) -> Vec<u8> {
 }
 
 /// Asks the leader, which answers with these batches; says where the log ends after that.
-fn copy(partition: &mut Partition, batches: Vec<u8>, now: Now) -> Offset {
-    let asked = partition.wants_copied(now, i32::MAX).expect("it asks");
+fn replicate(partition: &mut Partition, batches: Vec<u8>, now: Now) -> Offset {
+    let request = partition.next_fetch(now, i32::MAX).expect("it asks");
     let records = Some(Bytes::from(batches).into());
     let data = PartitionData { log_start_offset: 0, records, ..Default::default() };
-    if partition.append_as_follower(&asked, &data, now) == Copied::Records {
+    if partition.append_as_follower(&request, &data, now) == FetchOutcome::Records {
         partition.write(now);
     }
     partition.log.state().end()
@@ -101,173 +101,182 @@ fn copy(partition: &mut Partition, batches: Vec<u8>, now: Now) -> Offset {
 
 /// Its leader would take the log for a part of its own, and send what seems to be older: it could never copy again.
 #[test]
-fn a_record_whose_epoch_has_rotted_is_cut_off_to_be_copied_again() {
-    let folder = tempfile::tempdir().expect("there is room for a folder");
-    let mut partition = follower(&folder.path().join("data"));
-    let mut rotten = batch(1);
+fn record_with_corrupt_leader_epoch_is_truncated_for_refetch() {
+    let dir = tempfile::tempdir().expect("there is room for a folder");
+    let mut partition = follower(&dir.path().join("data"));
+    let mut corrupt = batch(1);
     // The last byte of its leader epoch.
-    rotten[15] ^= 1 << 4;
-    assert_eq!(copy(&mut partition, [batch(0), rotten].concat(), at(0)), 2);
+    corrupt[15] ^= 1 << 4;
+    assert_eq!(replicate(&mut partition, [batch(0), corrupt].concat(), at(0)), 2);
     let mut settings = partition.settings.clone();
-    settings.place.leader_epoch = LeaderEpoch(1);
-    settings.place.isr = vec![BrokerId(1)];
+    settings.partition_state.leader_epoch = LeaderEpoch(1);
+    settings.partition_state.isr = vec![BrokerId(1)];
     partition.configure(settings);
-    assert!(partition.cut_damage());
+    assert!(partition.plan_corruption_truncation());
     let job = start_truncation(&mut partition).expect("it is planned");
     partition.complete_truncation(job.run());
     assert_eq!(partition.log.state().end(), 1);
 }
 
 #[test]
-fn what_came_before_a_damaged_batch_is_kept_and_the_rest_copied_later() {
-    let folder = tempfile::tempdir().expect("there is room for a folder");
-    let mut partition = follower(&folder.path().join("data"));
-    let mut damaged = [batch(0), batch(1)].concat();
-    *damaged.last_mut().expect("it has bytes") ^= 1;
-    assert_eq!(copy(&mut partition, damaged, at(0)), 1);
-    assert_eq!(copy(&mut partition, batch(1), at(1000)), 2);
+fn batches_before_a_corrupt_one_are_kept_and_the_rest_is_refetched() {
+    let dir = tempfile::tempdir().expect("there is room for a folder");
+    let mut partition = follower(&dir.path().join("data"));
+    let mut corrupt = [batch(0), batch(1)].concat();
+    *corrupt.last_mut().expect("it has bytes") ^= 1;
+    assert_eq!(replicate(&mut partition, corrupt, at(0)), 1);
+    assert_eq!(replicate(&mut partition, batch(1), at(1000)), 2);
 }
 
 /// There is no room for them, and the leader sends a batch all the same.
 #[test]
-fn who_asks_for_no_records_takes_none_and_learns_where_the_log_begins() {
-    let folder = tempfile::tempdir().expect("there is room for a folder");
-    let mut partition = follower(&folder.path().join("data"));
-    assert_eq!(copy(&mut partition, [batch(0), batch(1)].concat(), at(0)), 2);
-    let asked = partition.wants_copied(at(0), 0).expect("it asks");
+fn zero_byte_fetch_ignores_records_and_updates_log_start() {
+    let dir = tempfile::tempdir().expect("there is room for a folder");
+    let mut partition = follower(&dir.path().join("data"));
+    assert_eq!(replicate(&mut partition, [batch(0), batch(1)].concat(), at(0)), 2);
+    let request = partition.next_fetch(at(0), 0).expect("it asks");
     let records = Some(Bytes::from(batch(2)).into());
     let (high_watermark, log_start_offset) = (3, 1);
     let data = PartitionData { high_watermark, log_start_offset, records, ..Default::default() };
-    assert_eq!(partition.append_as_follower(&asked, &data, at(0)), Copied::Nothing);
-    assert!(partition.follow_start().is_none(), "there is one segment");
+    assert_eq!(partition.append_as_follower(&request, &data, at(0)), FetchOutcome::NoRecords);
+    assert!(partition.follow_leader_start().is_none(), "there is one segment");
     assert_eq!((partition.log.state().start(), partition.log.state().end()), (1, 2));
 }
 
 /// After an unclean election its log may end before the watermark of the last one. Who joins has all of it on disk.
 #[test]
-fn what_one_leader_has_committed_says_nothing_of_the_next() {
-    let folder = tempfile::tempdir().expect("there is room for a folder");
-    let mut partition = follower(&folder.path().join("data"));
+fn previous_leaders_high_watermark_is_forgotten() {
+    let dir = tempfile::tempdir().expect("there is room for a folder");
+    let mut partition = follower(&dir.path().join("data"));
     let mut settings = partition.settings.clone();
-    settings.place.isr = vec![BrokerId(1)];
+    settings.partition_state.isr = vec![BrokerId(1)];
     partition.configure(settings.clone());
-    let asked = partition.wants_copied(at(0), i32::MAX).expect("it asks");
+    let request = partition.next_fetch(at(0), i32::MAX).expect("it asks");
     let records = Some(Bytes::from(batch(0)).into());
     let data = PartitionData { high_watermark: 100, records, ..Default::default() };
-    assert_eq!(partition.append_as_follower(&asked, &data, at(0)), Copied::Records);
+    assert_eq!(partition.append_as_follower(&request, &data, at(0)), FetchOutcome::Records);
     partition.write(at(0));
-    assert!(!partition.is_to_be_flushed(), "it is far from joining");
-    settings.place.leader = Some(BrokerId(3));
-    settings.place.leader_epoch = LeaderEpoch(1);
+    assert!(!partition.must_flush_before_fetch(), "it is far from joining");
+    settings.partition_state.leader = Some(BrokerId(3));
+    settings.partition_state.leader_epoch = LeaderEpoch(1);
     partition.configure(settings);
-    assert!(partition.is_to_be_flushed());
+    assert!(partition.must_flush_before_fetch());
 }
 
 /// Consumers ask where an epoch ends, and look for another offset if nobody knows it.
 #[test]
-fn a_leader_that_goes_on_under_another_epoch_knows_it_whatever_was_queued_before() {
-    let folder = tempfile::tempdir().expect("there is room for a folder");
-    let mut partition = follower(&folder.path().join("data"));
-    let lead_under = |partition: &mut Partition, epoch| {
+fn new_leader_epoch_starts_after_batches_queued_in_the_old_one() {
+    let dir = tempfile::tempdir().expect("there is room for a folder");
+    let mut partition = follower(&dir.path().join("data"));
+    let lead_in_epoch = |partition: &mut Partition, epoch| {
         let mut settings = partition.settings.clone();
-        settings.place.leader = Some(settings.me);
-        settings.place.leader_epoch = LeaderEpoch(epoch);
+        settings.partition_state.leader = Some(settings.broker_id);
+        settings.partition_state.leader_epoch = LeaderEpoch(epoch);
         partition.configure(settings);
     };
-    lead_under(&mut partition, 1);
-    let (tell, _told) = oneshot::channel();
+    lead_in_epoch(&mut partition, 1);
+    let (reply_tx, _reply_rx) = oneshot::channel();
     let queued = BytesMut::from(&batch(0)[..]);
-    assert!(partition.append(queued, Origin::Client, Acks::All, at(0), tell));
-    lead_under(&mut partition, 2);
+    assert!(partition.append(queued, Origin::Client, Acks::All, at(0), reply_tx));
+    lead_in_epoch(&mut partition, 2);
     partition.write(at(0));
-    let ends = |epoch| partition.log.end_offset_for_epoch(LeaderEpoch(epoch));
-    assert_eq!([1, 2].map(ends), [1, 2].map(|epoch| Some((LeaderEpoch(epoch), 1))));
+    let end_offset = |epoch| partition.log.end_offset_for_epoch(LeaderEpoch(epoch));
+    assert_eq!([1, 2].map(end_offset), [1, 2].map(|epoch| Some((LeaderEpoch(epoch), 1))));
 }
 
 /// Hands in a record, of which a producer wants to know that the leader has it.
 fn produce(partition: &mut Partition, value: &str) -> oneshot::Receiver<AppendOutcome> {
     let mut batch = BatchBuilder::default();
     batch.push(&NewRecord::new("key", value.to_owned(), 0));
-    let (tell, told) = oneshot::channel();
-    partition.append(batch.finish(), Origin::Client, Acks::Leader, at(0), tell);
-    told
+    let (reply_tx, reply_rx) = oneshot::channel();
+    partition.append(batch.finish(), Origin::Client, Acks::Leader, at(0), reply_tx);
+    reply_rx
 }
 
 /// Else a replica that comes to lead cannot vouch for it, and nobody reads it before somebody writes.
 #[test]
-fn what_was_written_during_a_flush_is_flushed_though_no_producer_waits_any_more() {
-    let folder = tempfile::tempdir().expect("there is room for a folder");
-    let mut partition = follower(&folder.path().join("data"));
+fn records_written_during_a_flush_are_flushed_without_pending_acks() {
+    let dir = tempfile::tempdir().expect("there is room for a folder");
+    let mut partition = follower(&dir.path().join("data"));
     let mut settings = partition.settings.clone();
     settings.durability = Durability::Fsync;
-    settings.place.leader = Some(settings.me);
+    settings.partition_state.leader = Some(settings.broker_id);
     partition.configure(settings.clone());
     let partition = Rc::new(RefCell::new(partition));
     let write = |value| {
         let mut partition = partition.borrow_mut();
-        let _told = produce(&mut partition, value);
+        let _reply_rx = produce(&mut partition, value);
         partition.write(at(0));
     };
     write("one");
-    let mut job = begin(&partition).expect("it is not on disk");
+    let mut job = begin_flush(&partition).expect("it is not on disk");
     write("another");
     // Nobody leads for a moment: who waits is sent away.
-    settings.place.leader = None;
+    settings.partition_state.leader = None;
     partition.borrow_mut().configure(settings);
     let ticket = job.run().expect("it can be flushed");
-    assert!(ended(&partition, ticket), "there is more to flush");
+    assert!(complete_flush(&partition, ticket), "there is more to flush");
 }
 
 /// Else there would be two records for one offset: here, and in the bucket.
 #[test]
-fn who_leads_as_nobody_else_is_left_waits_for_the_bucket_though_the_epoch_changes() {
-    let folder = tempfile::tempdir().expect("there is room for a folder");
-    let mut partition = follower(&folder.path().join("data"));
-    assert_eq!(copy(&mut partition, batch(0), at(0)), 1);
+fn unclean_leader_waits_for_remote_check_across_epoch_changes() {
+    let dir = tempfile::tempdir().expect("there is room for a folder");
+    let mut partition = follower(&dir.path().join("data"));
+    assert_eq!(replicate(&mut partition, batch(0), at(0)), 1);
     let mut settings = partition.settings.clone();
     let (epoch, manifest) = (LeaderEpoch(0), ObjectId(1));
-    let tier = Tier { start: 0, end: 1, cleaned: 0, generation: 1, epoch, manifest, crc: 0 };
+    let tier = ManifestPointer {
+        start: 0,
+        end: 1,
+        cleaned_offset: 0,
+        generation: 1,
+        epoch,
+        manifest,
+        crc: 0,
+    };
     settings.tier = Some(tier);
-    settings.place.isr = vec![BrokerId(1)];
+    settings.partition_state.isr = vec![BrokerId(1)];
     partition.configure(settings.clone());
-    settings.place.isr = vec![settings.me];
+    settings.partition_state.isr = vec![settings.broker_id];
     // The controller does not hear of it for a moment.
-    for (epoch, leader) in (1..).zip([Some(settings.me), None, Some(settings.me)]) {
-        settings.place.leader = leader;
-        settings.place.leader_epoch = LeaderEpoch(epoch);
+    for (epoch, leader) in (1..).zip([Some(settings.broker_id), None, Some(settings.broker_id)]) {
+        settings.partition_state.leader = leader;
+        settings.partition_state.leader_epoch = LeaderEpoch(epoch);
         partition.configure(settings.clone());
         assert!(!partition.is_leader(), "under epoch {epoch}");
     }
 }
 
 #[test]
-fn what_a_full_disk_has_taken_of_a_round_is_acknowledged() {
+fn partial_write_on_a_full_disk_acknowledges_the_written_batches() {
     let simulation = Simulation::new(SimulationOptions::new(1));
     let host = simulation.add_host("one");
     let mut partition = follower_on(simulation.world(host).disk, Path::new("/data"));
     let mut settings = partition.settings.clone();
     // A segment for each of two records, and a disk for one.
     settings.log = Arc::new(LogConfig { segment_bytes: 1000, ..LogConfig::default() });
-    settings.place.leader = Some(settings.me);
+    settings.partition_state.leader = Some(settings.broker_id);
     partition.configure(settings);
     simulation.disk(host).set_capacity(1000);
     let value = "x".repeat(700);
     let [mut first, mut second] = [(); 2].map(|()| produce(&mut partition, &value));
     partition.write(at(0));
     assert!(matches!(first.try_recv(), Ok(Ok(_))));
-    let refused = second.try_recv();
-    assert!(matches!(refused, Ok(Err(Refused::Append(AppendError::DiskFull { .. })))));
+    let rejected = second.try_recv();
+    assert!(matches!(rejected, Ok(Err(AppendRejection::Append(AppendError::DiskFull { .. })))));
 }
 
 #[test]
 fn a_replica_elected_during_a_truncation_leads_only_after_it() {
-    let folder = tempfile::tempdir().expect("a temporary directory");
-    let mut partition = follower(&folder.path().join("data"));
-    assert_eq!(copy(&mut partition, [batch(0), batch(1)].concat(), at(0)), 2);
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let mut partition = follower(&dir.path().join("data"));
+    assert_eq!(replicate(&mut partition, [batch(0), batch(1)].concat(), at(0)), 2);
     partition.plan_truncation(1, TruncationKind::Suffix, false);
     let job = start_truncation(&mut partition).expect("it is planned");
     let mut settings = partition.settings.clone();
-    (settings.place.leader, settings.place.leader_epoch) = (Some(BrokerId(2)), LeaderEpoch(1));
+    (settings.partition_state.leader, settings.partition_state.leader_epoch) =
+        (Some(BrokerId(2)), LeaderEpoch(1));
     partition.configure(settings);
     assert!(!partition.is_leader());
     partition.complete_truncation(job.run());
@@ -278,12 +287,12 @@ fn a_replica_elected_during_a_truncation_leads_only_after_it() {
 #[test]
 fn a_new_role_waits_for_a_write_job_and_keeps_only_its_batches() {
     for leaders in [&[1][..], &[1, 2]] {
-        let folder = tempfile::tempdir().expect("a temporary directory");
-        let mut partition = follower(&folder.path().join("data"));
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        let mut partition = follower(&dir.path().join("data"));
         let elect = |partition: &mut Partition, leader| {
             let mut settings = partition.settings.clone();
-            settings.place.leader = Some(BrokerId(leader));
-            settings.place.leader_epoch.0 += 1;
+            settings.partition_state.leader = Some(BrokerId(leader));
+            settings.partition_state.leader_epoch.0 += 1;
             partition.configure(settings);
         };
         elect(&mut partition, 2);
@@ -295,12 +304,12 @@ fn a_new_role_waits_for_a_write_job_and_keeps_only_its_batches() {
         }
         assert!(matches!(staged.try_recv(), Ok(Err(_))));
         assert!(!partition.is_leader());
-        assert!(partition.wants_copied(at(0), 1).is_none());
+        assert!(partition.next_fetch(at(0), 1).is_none());
         job.run();
         partition.write(at(0));
         assert_eq!(partition.log.queued_end(), 1);
         assert_eq!(partition.is_leader(), leaders.ends_with(&[2]));
-        assert_eq!(partition.wants_copied(at(0), 1).is_some(), leaders.ends_with(&[1]));
+        assert_eq!(partition.next_fetch(at(0), 1).is_some(), leaders.ends_with(&[1]));
         assert_eq!(partition.log.end_offset_for_epoch(LeaderEpoch(1)), Some((LeaderEpoch(1), 1)));
     }
 }
@@ -308,16 +317,17 @@ fn a_new_role_waits_for_a_write_job_and_keeps_only_its_batches() {
 #[test]
 fn a_compacted_log_from_an_earlier_assignment_is_replicated_again_if_it_is_behind() {
     for (compact, high_watermark, end) in [(true, 9, 0), (true, 2, 2), (false, 9, 2)] {
-        let folder = tempfile::tempdir().expect("there is room for a folder");
-        let mut partition = follower(&folder.path().join("data"));
-        assert_eq!(copy(&mut partition, [batch(0), batch(1)].concat(), at(0)), 2);
+        let dir = tempfile::tempdir().expect("there is room for a folder");
+        let mut partition = follower(&dir.path().join("data"));
+        assert_eq!(replicate(&mut partition, [batch(0), batch(1)].concat(), at(0)), 2);
         let mut settings = partition.settings.clone();
         settings.log = Arc::new(LogConfig { compact, ..LogConfig::default() });
-        (settings.place.isr, settings.place.adding) = (vec![BrokerId(1)], vec![BrokerId(2)]);
-        let asked = partition.wants_copied(at(0), i32::MAX).expect("it asks");
+        (settings.partition_state.isr, settings.partition_state.adding) =
+            (vec![BrokerId(1)], vec![BrokerId(2)]);
+        let request = partition.next_fetch(at(0), i32::MAX).expect("it asks");
         partition.configure(settings);
         let data = PartitionData { log_start_offset: 0, high_watermark, ..Default::default() };
-        partition.append_as_follower(&asked, &data, at(0));
+        partition.append_as_follower(&request, &data, at(0));
         if let Some(job) = start_truncation(&mut partition) {
             partition.complete_truncation(job.run());
         }

@@ -8,13 +8,13 @@
 use std::ops::Range;
 
 use engine::log::Producers;
-use engine::log::compact::Compaction;
+use engine::log::compact::CompactionPlan;
 use engine::replication::replica::{Event, State, TruncationKind};
-use engine::tier::{Manifest, Tier, overdue_ms};
+use engine::tier::{Manifest, ManifestPointer, overdue_ms};
 use engine::{LeaderEpoch, Now, Offset};
-use storage::{Behind, BucketPass, CopyJob, RemoveJob};
+use storage::{CopyJob, RemoteCompaction, RemoveJob, ResetState};
 
-use engine::metadata::has_skipped;
+use engine::metadata::is_epoch_skip;
 
 use super::{Partition, Settings};
 
@@ -24,9 +24,9 @@ pub(super) struct RemoteCheck {
     /// A task is running it.
     has_task: bool,
     /// The leader epoch in which the bucket had no manifest that could replace an outdated pointer.
-    searched_in: Option<LeaderEpoch>,
+    searched_in_epoch: Option<LeaderEpoch>,
     /// The state that the log continues from, while a reset to the remote end is planned.
-    pub(super) reset: Option<Box<Behind>>,
+    pub(super) reset: Option<Box<ResetState>>,
 }
 
 /// Segments that should be uploaded, and exist only on local disks.
@@ -51,32 +51,38 @@ impl UploadBacklog {
 
 impl Partition {
     /// Whether a new leader may lack some of what is in the bucket; `before` are the settings until now.
-    pub(super) fn may_lack(&self, before: Option<&Settings>) -> bool {
-        let Settings { me, place, tier, .. } = &self.settings;
-        let Some(tier) = tier else { return self.doubts_tier() };
+    pub(super) fn may_lack_remote_data(&self, previous: Option<&Settings>) -> bool {
+        let Settings { broker_id, partition_state, tier, .. } = &self.settings;
+        let Some(tier) = tier else { return self.is_pointer_suspect() };
         // Who was neither in sync nor eligible leads because nobody else was left.
-        let had_standing = |it: &Settings| it.place.relies_on(*me);
-        let is_last = before.is_some_and(|before| !had_standing(before));
-        let may_differ = place.isr == [*me] && (is_last || !self.is_as_copied(tier));
-        may_differ || self.log.state().end() < tier.end || self.doubts_tier()
+        let was_candidate = |it: &Settings| it.partition_state.relies_on(*broker_id);
+        let is_unclean = previous.is_some_and(|previous| !was_candidate(previous));
+        let may_differ = partition_state.isr == [*broker_id]
+            && (is_unclean || !self.is_known_to_match_remote(tier));
+        may_differ || self.log.state().end() < tier.end || self.is_pointer_suspect()
     }
 
     /// Whether this broker is to lead, and those who were lost with the quorum's majority may have changed the pointer, or
     /// made the first one.
-    pub(crate) fn doubts_tier(&self) -> bool {
-        let Settings { me, place, tier, is_copy, log, .. } = &self.settings;
-        let is_its_turn = place.leader == Some(*me) && !is_copy;
-        let is_searched = self.remote_check.searched_in == Some(place.leader_epoch);
+    pub(crate) fn is_pointer_suspect(&self) -> bool {
+        let Settings { broker_id, partition_state, tier, is_read_only, log, .. } = &self.settings;
+        let is_elected = partition_state.leader == Some(*broker_id) && !is_read_only;
+        let was_searched =
+            self.remote_check.searched_in_epoch == Some(partition_state.leader_epoch);
         // Without a pointer it is the log that tells whether anybody has led since.
-        let led = || self.log.epochs().latest().map_or(LeaderEpoch(0), |latest| latest.epoch);
-        let known = tier.map(|tier| tier.epoch).or_else(|| log.tiering.is_some().then(led));
-        is_its_turn && !is_searched && known.is_some_and(|it| has_skipped(it, place.leader_epoch))
+        let latest_log_epoch =
+            || self.log.epochs().latest().map_or(LeaderEpoch(0), |latest| latest.epoch);
+        let known_epoch =
+            tier.map(|tier| tier.epoch).or_else(|| log.tiering.is_some().then(latest_log_epoch));
+        is_elected
+            && !was_searched
+            && known_epoch.is_some_and(|it| is_epoch_skip(it, partition_state.leader_epoch))
     }
 
     /// Under this epoch, the bucket had no manifest that is whole and tells as much as that pointer: waiting brings none.
-    pub(crate) fn found_no_tier(&mut self, epoch: LeaderEpoch) {
-        if self.doubts_tier() && self.settings.place.leader_epoch == epoch {
-            self.remote_check.searched_in = Some(epoch);
+    pub(crate) fn on_no_manifest_found(&mut self, epoch: LeaderEpoch) {
+        if self.is_pointer_suspect() && self.settings.partition_state.leader_epoch == epoch {
+            self.remote_check.searched_in_epoch = Some(epoch);
             self.step(Event::RemoteChecked);
         }
     }
@@ -87,52 +93,62 @@ impl Partition {
     /// It is known if all that is there was committed here as well, or if there is something here of the epoch in which the
     /// bucket was written last, or of a later one. Either alone would have partitions wait for the bucket without need: an
     /// epoch may pass without a record, and a crash forgets the last watermark.
-    fn is_as_copied(&self, tier: &Tier) -> bool {
+    fn is_known_to_match_remote(&self, tier: &ManifestPointer) -> bool {
         let latest = self.log.epochs().latest();
         self.log.state().high_watermark() >= tier.end
             || latest.is_some_and(|latest| latest.epoch >= tier.epoch)
     }
 
     /// Whether its log is to begin behind what is in the bucket.
-    pub(crate) fn lacks_tier(&self) -> bool {
+    pub(crate) fn needs_remote_check(&self) -> bool {
         self.replica.needs_remote_check() && self.log.failure().is_none()
     }
 
     /// The same, if nobody is at it: from now on the caller is.
-    pub(crate) fn begins_behind(&mut self) -> bool {
-        let begins = self.lacks_tier() && !self.remote_check.has_task;
-        self.remote_check.has_task |= begins;
-        begins
+    pub(crate) fn try_claim_remote_check(&mut self) -> bool {
+        let claimed = self.needs_remote_check() && !self.remote_check.has_task;
+        self.remote_check.has_task |= claimed;
+        claimed
     }
 
     /// Whether there is still something to do for who is at it; if not, it is over.
-    pub(crate) fn still_lacks_tier(&mut self) -> bool {
-        self.remote_check.has_task = self.lacks_tier();
+    pub(crate) fn continue_remote_check(&mut self) -> bool {
+        self.remote_check.has_task = self.needs_remote_check();
         self.remote_check.has_task
     }
 
     /// It is known what is in the bucket: has the log begin behind that, once the checkpoints allow for it. A leader
     /// that finds that it has it all just leads.
-    pub(crate) fn plan_behind(&mut self, tier: &Tier, manifest: &Manifest, producers: Producers) {
-        let is_sure = self.settings.tier.as_ref() == Some(tier) && !self.doubts_tier();
-        if *self.replica.state() != State::ResettingToRemote || !self.lacks_tier() || !is_sure {
+    pub(crate) fn plan_remote_reset(
+        &mut self,
+        tier: &ManifestPointer,
+        manifest: &Manifest,
+        producers: Producers,
+    ) {
+        let is_pointer_current =
+            self.settings.tier.as_ref() == Some(tier) && !self.is_pointer_suspect();
+        if *self.replica.state() != State::ResettingToRemote
+            || !self.needs_remote_check()
+            || !is_pointer_current
+        {
             return;
         }
         let (start, end) = (self.log.state().start(), self.log.state().end());
-        let has_all = end >= tier.end && manifest.agrees_with(self.log.epochs(), start, tier.end);
-        if has_all && self.fetcher_key().is_none() {
+        let has_remote_range =
+            end >= tier.end && manifest.agrees_with(self.log.epochs(), start, tier.end);
+        if has_remote_range && self.fetcher_key().is_none() {
             // From now on that is known without the bucket.
             self.commit(tier.end);
             return self.step(Event::RemoteChecked);
         }
         let epochs = manifest.epochs().clone();
         self.remote_check.reset =
-            Some(Box::new(Behind { start: tier.start, end: tier.end, epochs, producers }));
+            Some(Box::new(ResetState { start: tier.start, end: tier.end, epochs, producers }));
         self.plan_truncation(tier.start, TruncationKind::ToRemoteEnd, false);
     }
 
     /// The manifest pointer in the metadata that was applied last.
-    pub(crate) fn tier(&self) -> Option<Tier> {
+    pub(crate) fn tier(&self) -> Option<ManifestPointer> {
         self.settings.tier
     }
 
@@ -143,17 +159,18 @@ impl Partition {
 
     /// Whether the leader uploads segments.
     fn is_uploaded(&self) -> bool {
-        self.settings.log.tiering.is_some_and(|tiering| tiering.copies) && !self.settings.is_copy
+        self.settings.log.tiering.is_some_and(|tiering| tiering.copy_enabled)
+            && !self.settings.is_read_only
     }
 
     /// Returns `None` unless this replica uploads segments.
     pub(crate) fn upload_backlog(&self, now: Now) -> Option<UploadBacklog> {
         let (log, lag_max_ms) = (&self.log, self.settings.copy_lag_max_ms);
         (self.is_leader() && self.is_uploaded()).then(|| {
-            let since_ms = log.here_alone_since_ms();
+            let since_ms = log.oldest_local_only_ms();
             UploadBacklog {
-                bytes: log.untiered_bytes(),
-                segments: log.untiered_count(),
+                bytes: log.local_only_bytes(),
+                segments: log.local_only_segment_count(),
                 since_ms,
                 overdue_ms: since_ms
                     .map_or(0, |ms| overdue_ms(ms, lag_max_ms, log.config(), now.wall_ms)),
@@ -164,7 +181,7 @@ impl Partition {
     /// Makes the uploads of a replicated partition wait for local compaction, if `is_compacted`.
     pub(crate) fn compact_before_upload(&mut self, is_compacted: bool, now: Now) {
         let is_needed =
-            is_compacted && self.is_uploaded() && self.settings.place.replicas.len() > 1;
+            is_compacted && self.is_uploaded() && self.settings.partition_state.replicas.len() > 1;
         self.log.compact_before_copy(is_needed, now);
     }
 
@@ -192,7 +209,8 @@ impl Partition {
         remote_cleaned: Offset,
     ) -> Option<CopyJob> {
         // Local records that the bucket's compaction has removed must not return: their tombstones may be gone.
-        let is_less_compacted = self.log.checkpoint().cleaned.is_some_and(|it| it < remote_cleaned);
+        let is_less_compacted =
+            self.log.checkpoint().cleaned_offset.is_some_and(|it| it < remote_cleaned);
         if is_less_compacted && offsets.start < remote_cleaned {
             return None;
         }
@@ -202,37 +220,41 @@ impl Partition {
     /// The job that compacts remote segments.
     pub(crate) fn remote_compaction_job(
         &self,
-        plan: Compaction,
+        plan: CompactionPlan,
         now: Now,
         keys_bytes_max: usize,
-    ) -> BucketPass {
-        self.log.bucket_pass(plan, now, keys_bytes_max)
+    ) -> RemoteCompaction {
+        self.log.start_remote_compaction(plan, now, keys_bytes_max)
     }
 
     /// The offset below which remote segments may be deleted. If tiering was disabled with deletion, those that are also on
     /// local disk stay until the local copies are deleted, because tiering may be enabled again.
     pub(crate) fn remote_start(&self) -> Offset {
-        if self.settings.leaves_bucket { self.log.local_start() } else { self.log.state().start() }
+        if self.settings.delete_remote_data {
+            self.log.local_start()
+        } else {
+            self.log.state().start()
+        }
     }
 
     /// The bytes that are not in remote storage.
     pub(crate) fn local_only_bytes(&self) -> u64 {
-        self.log.untiered_bytes()
+        self.log.local_only_bytes()
     }
 
     /// The offsets that are neither on local disk nor in the manifest.
     pub(crate) fn missing_offsets(&self) -> Option<Range<Offset>> {
-        self.log.hole()
+        self.log.missing_range()
     }
 
     /// Moves a leader's start to where the quorum says, as far as is committed. The job removes what lies before it.
-    pub(crate) fn follow_tier(&mut self) -> Option<RemoveJob> {
+    pub(crate) fn follow_remote_start(&mut self) -> Option<RemoveJob> {
         let start = self.settings.tier.filter(|_| self.is_leader())?.start;
         if start > self.log.state().start() { self.advance_start(start) } else { None }
     }
 
     /// The epoch under which this broker leads, if it does.
-    pub(crate) fn leads_under(&self) -> Option<LeaderEpoch> {
-        self.is_leader().then_some(self.settings.place.leader_epoch)
+    pub(crate) fn active_leader_epoch(&self) -> Option<LeaderEpoch> {
+        self.is_leader().then_some(self.settings.partition_state.leader_epoch)
     }
 }

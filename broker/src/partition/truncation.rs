@@ -2,7 +2,7 @@
 
 use engine::Offset;
 use engine::replication::replica::{Event, State, Truncation, TruncationKind};
-use storage::{Checkpoint, TruncateJob, TruncateTicket};
+use storage::{Checkpoint, TruncateJob, TruncateOutcome};
 
 use super::Partition;
 
@@ -24,7 +24,7 @@ impl Partition {
 
     /// Whether a stored checkpoint stays valid during a truncation, because it claims no record that is removed.
     pub(crate) fn checkpoint_allows(&self, stored: &Checkpoint, plan: Truncation) -> bool {
-        let Checkpoint { recovery_point, high_watermark, cleaned, .. } = stored;
+        let Checkpoint { recovery_point, high_watermark, cleaned_offset: cleaned, .. } = stored;
         let claimed = [*recovery_point, *high_watermark, cleaned.unwrap_or(0)];
         let keeps_records = !plan.is_full() && plan.to > self.log.local_start();
         keeps_records && claimed.iter().all(|claimed| *claimed <= plan.to)
@@ -38,26 +38,26 @@ impl Partition {
         if !self.is_truncating() {
             return None;
         }
-        let truncation = match plan.kind {
+        let kind = match plan.kind {
             TruncationKind::Suffix => storage::Truncation::To(plan.to),
             TruncationKind::Full => storage::Truncation::StartAt(plan.to),
             TruncationKind::ToRemoteEnd => {
-                storage::Truncation::Behind(*remote_end.expect("it is set with the plan"))
+                storage::Truncation::ResetToRemoteEnd(*remote_end.expect("it is set with the plan"))
             }
         };
         assert!(!self.jobs.is_flushing, "a flush would record offsets that are being removed");
         // Other tasks wait for this job as they do for a flush.
         self.jobs.is_flushing = true;
-        self.log.forget_queued();
-        Some(self.log.truncate_job(truncation))
+        self.log.discard_queued();
+        Some(self.log.truncate_job(kind))
     }
 
-    pub(crate) fn complete_truncation(&mut self, ticket: TruncateTicket) {
+    pub(crate) fn complete_truncation(&mut self, ticket: TruncateOutcome) {
         self.jobs.flush_ended();
         // The partition may have been closed during the job.
         let State::Truncating(plan) = *self.replica.state() else { return };
-        let (before, watermark) = (self.log.state().end(), self.log.state().high_watermark());
-        if let Err(error) = self.log.truncated(ticket) {
+        let (previous_end, watermark) = (self.log.state().end(), self.log.state().high_watermark());
+        if let Err(error) = self.log.complete_truncation(ticket) {
             tracing::error!(partition = %self.name(), %error, "cannot truncate the log");
             return self.step(Event::TruncationFailed);
         }
@@ -65,17 +65,17 @@ impl Partition {
         self.may_be_readded &= !plan.is_full();
         if plan.kind == TruncationKind::ToRemoteEnd {
             tracing::info!(
-                partition = %self.name(), from = before, to,
+                partition = %self.name(), from = previous_end, to,
                 "restarted the local log at a later offset; earlier records are in remote storage"
             );
         } else if plan.is_committed {
             tracing::error!(
-                partition = %self.name(), from = before, to, watermark,
+                partition = %self.name(), from = previous_end, to, watermark,
                 "truncated committed records that the leader does not have"
             );
         } else {
             tracing::info!(
-                partition = %self.name(), from = before, to, "truncated the log to match the leader"
+                partition = %self.name(), from = previous_end, to, "truncated the log to match the leader"
             );
         }
         self.step(Event::Truncated);
@@ -88,7 +88,7 @@ impl Partition {
                 self.log.checkpoint_before_start_at(plan.to)
             }
             State::TruncationPlanned(plan) | State::Truncating(plan) => {
-                self.log.checkpoint_before_cut(plan.to)
+                self.log.checkpoint_before_truncation(plan.to)
             }
             _ => self.log.checkpoint(),
         }

@@ -15,7 +15,7 @@ use futures_util::task::AtomicWaker;
 
 /// Waits for bytes.
 pub(crate) struct FetchWait {
-    missing: AtomicI64,
+    bytes_needed: AtomicI64,
     /// The slots of the partitions that have changed, modulo 64.
     changed: AtomicU64,
     waker: AtomicWaker,
@@ -24,16 +24,16 @@ pub(crate) struct FetchWait {
 impl FetchWait {
     /// Waits for `bytes` more.
     pub(crate) fn new(bytes: usize) -> Arc<Self> {
-        let missing = AtomicI64::new(i64::try_from(bytes).unwrap_or(i64::MAX));
-        Arc::new(Self { missing, changed: AtomicU64::new(0), waker: AtomicWaker::new() })
+        let bytes_needed = AtomicI64::new(i64::try_from(bytes).unwrap_or(i64::MAX));
+        Arc::new(Self { bytes_needed, changed: AtomicU64::new(0), waker: AtomicWaker::new() })
     }
 
     /// `bytes` have become readable.
     fn credit(&self, slot: usize, bytes: usize) {
         self.changed.fetch_or(bit(slot), Ordering::Release);
         let bytes = i64::try_from(bytes).unwrap_or(i64::MAX);
-        let before = self.missing.fetch_sub(bytes, Ordering::AcqRel);
-        if before > 0 && before <= bytes {
+        let needed = self.bytes_needed.fetch_sub(bytes, Ordering::AcqRel);
+        if needed > 0 && needed <= bytes {
             self.waker.wake();
         }
     }
@@ -41,7 +41,7 @@ impl FetchWait {
     /// Something else has happened that the Fetch must be told: it is answered now.
     pub(crate) fn wake(&self) {
         self.changed.store(u64::MAX, Ordering::Release);
-        self.missing.store(0, Ordering::Release);
+        self.bytes_needed.store(0, Ordering::Release);
         self.waker.wake();
     }
 
@@ -54,7 +54,11 @@ impl FetchWait {
     pub(crate) async fn ready(&self) {
         poll_fn(|cx| {
             self.waker.register(cx.waker());
-            if self.missing.load(Ordering::Acquire) <= 0 { Poll::Ready(()) } else { Poll::Pending }
+            if self.bytes_needed.load(Ordering::Acquire) <= 0 {
+                Poll::Ready(())
+            } else {
+                Poll::Pending
+            }
         })
         .await;
     }
@@ -66,13 +70,13 @@ fn bit(slot: usize) -> u64 {
 
 /// The long polls that wait for one partition.
 #[derive(Default)]
-pub(crate) struct Readers {
+pub(crate) struct FetchWaiters {
     waiting: Vec<(Weak<FetchWait>, usize)>,
     /// Length at which answered ones are swept out: keeps the sweep's cost per watch constant.
-    sweep_at: usize,
+    prune_at: usize,
 }
 
-impl Readers {
+impl FetchWaiters {
     /// Adds a long poll.
     pub(crate) fn watch(&mut self, wait: &Arc<FetchWait>) {
         self.watch_slot(wait, 0);
@@ -80,10 +84,10 @@ impl Readers {
 
     /// Adds a long poll that has this partition in `slot`.
     pub(crate) fn watch_slot(&mut self, wait: &Arc<FetchWait>, slot: usize) {
-        const SWEEP_MIN: usize = 8;
-        if self.waiting.len() >= self.sweep_at.max(SWEEP_MIN) {
+        const PRUNE_MIN: usize = 8;
+        if self.waiting.len() >= self.prune_at.max(PRUNE_MIN) {
             self.waiting.retain(|(wait, _)| wait.strong_count() > 0);
-            self.sweep_at = self.waiting.len() * 2;
+            self.prune_at = self.waiting.len() * 2;
         }
         self.waiting.push((Arc::downgrade(wait), slot));
     }
@@ -110,14 +114,14 @@ impl Readers {
 }
 
 /// Bytes that were written, and that nobody may read before they are committed.
-pub(super) struct Uncommitted {
+pub(super) struct UncommittedWrites {
     /// Where this process began to write. How many bytes lie before is not known.
     from: Offset,
     /// Where each write ends, and how many bytes it has.
     writes: VecDeque<(Offset, usize)>,
 }
 
-impl Uncommitted {
+impl UncommittedWrites {
     /// So many writes are told apart. While nothing is committed, all that follow are one with the last.
     const WRITES_MAX: usize = 64;
 
@@ -127,12 +131,12 @@ impl Uncommitted {
     }
 
     /// More was written, up to `end`.
-    pub(super) fn written(&mut self, end: Offset, bytes: usize) {
+    pub(super) fn record_write(&mut self, end: Offset, bytes: usize) {
         if bytes == 0 {
             return;
         }
         // What the log has lost since is not committed any more.
-        while self.writes.back().is_some_and(|(known, _)| *known >= end) {
+        while self.writes.back().is_some_and(|(write_end, _)| *write_end >= end) {
             self.writes.pop_back();
         }
         let is_full = self.writes.len() == Self::WRITES_MAX;
@@ -143,85 +147,91 @@ impl Uncommitted {
     }
 
     /// All from `before` up to `to` is committed now: how many bytes that is, if they are known.
-    pub(super) fn committed(&mut self, before: Offset, to: Offset) -> Option<usize> {
-        let (mut end, mut bytes) = (before, 0);
-        while let Some((next, more)) = self.writes.front().copied().filter(|it| it.0 <= to) {
+    pub(super) fn take_committed(&mut self, from: Offset, to: Offset) -> Option<usize> {
+        let (mut end, mut bytes) = (from, 0);
+        while let Some((write_end, write_bytes)) =
+            self.writes.front().copied().filter(|it| it.0 <= to)
+        {
             self.writes.pop_front();
-            (end, bytes) = (next, bytes + more);
+            (end, bytes) = (write_end, bytes + write_bytes);
         }
         // A write may be committed in parts.
-        (before >= self.from && end == to).then_some(bytes)
+        (from >= self.from && end == to).then_some(bytes)
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{FetchWait, Readers, Uncommitted};
+    use super::{FetchWait, FetchWaiters, UncommittedWrites};
 
     #[test]
-    fn answered_long_polls_do_not_pile_up_on_an_idle_partition() {
-        let mut readers = Readers::default();
+    fn completed_long_polls_do_not_accumulate_on_an_idle_partition() {
+        let mut waiters = FetchWaiters::default();
         for _ in 0..10_000 {
             let wait = FetchWait::new(1);
-            readers.watch(&wait);
+            waiters.watch(&wait);
         }
-        assert!(readers.waiting.len() < 32, "{} left", readers.waiting.len());
+        assert!(waiters.waiting.len() < 32, "{} left", waiters.waiting.len());
     }
 
     /// Who waits for all three would else hear of two, and of the third at the end of its time.
     #[test]
     fn each_byte_is_credited_when_it_is_committed() {
-        let mut written = Uncommitted::new(10);
-        written.written(11, 100);
-        written.written(12, 100);
-        assert_eq!(written.committed(10, 11), Some(100));
-        written.written(13, 100);
-        assert_eq!(written.committed(11, 13), Some(200));
-        written.written(20, 100);
-        assert_eq!(written.committed(13, 15), None, "a part of a write");
-        written.written(30, 100);
-        assert_eq!(written.committed(15, 30), Some(200));
+        let mut writes = UncommittedWrites::new(10);
+        writes.record_write(11, 100);
+        writes.record_write(12, 100);
+        assert_eq!(writes.take_committed(10, 11), Some(100));
+        writes.record_write(13, 100);
+        assert_eq!(writes.take_committed(11, 13), Some(200));
+        writes.record_write(20, 100);
+        assert_eq!(writes.take_committed(13, 15), None, "a part of a write");
+        writes.record_write(30, 100);
+        assert_eq!(writes.take_committed(15, 30), Some(200));
     }
 
     #[test]
-    fn what_is_not_known_to_be_there_is_not_credited() {
-        let mut restarted = Uncommitted::new(10);
-        restarted.written(11, 100);
-        assert_eq!(restarted.committed(5, 11), None, "the process before has written some of it");
-        let mut cut = Uncommitted::new(10);
-        [11, 12, 13].into_iter().for_each(|end| cut.written(end, 100));
-        cut.written(12, 70);
-        assert_eq!(cut.committed(10, 12), Some(170));
+    fn unknown_or_truncated_bytes_are_not_credited() {
+        let mut restarted = UncommittedWrites::new(10);
+        restarted.record_write(11, 100);
+        assert_eq!(
+            restarted.take_committed(5, 11),
+            None,
+            "the process before has written some of it"
+        );
+        let mut truncated = UncommittedWrites::new(10);
+        [11, 12, 13].into_iter().for_each(|end| truncated.record_write(end, 100));
+        truncated.record_write(12, 70);
+        assert_eq!(truncated.take_committed(10, 12), Some(170));
     }
 
     #[test]
-    fn writes_that_nobody_commits_take_no_more_memory() {
-        let mut alone = Uncommitted::new(0);
-        (1..=10_000).for_each(|end| alone.written(end, 1));
-        assert!(alone.writes.len() <= Uncommitted::WRITES_MAX);
-        assert_eq!(alone.committed(0, 10_000), Some(10_000));
+    fn uncommitted_writes_use_bounded_memory() {
+        let mut stalled = UncommittedWrites::new(0);
+        (1..=10_000).for_each(|end| stalled.record_write(end, 1));
+        assert!(stalled.writes.len() <= UncommittedWrites::WRITES_MAX);
+        assert_eq!(stalled.take_committed(0, 10_000), Some(10_000));
     }
 
     #[test]
-    fn a_long_poll_knows_which_partitions_changed() {
-        let (wait, mut readers) = (FetchWait::new(1), Readers::default());
-        readers.watch_slot(&wait, 70);
-        readers.credit(1);
+    fn long_poll_tracks_which_partitions_changed() {
+        let (wait, mut waiters) = (FetchWait::new(1), FetchWaiters::default());
+        waiters.watch_slot(&wait, 70);
+        waiters.credit(1);
         assert!(wait.has_changed(70) && !wait.has_changed(71));
-        readers.wake_all();
+        waiters.wake_all();
         assert!(wait.has_changed(71));
     }
 
     #[test]
-    fn a_long_poll_is_ready_once_enough_bytes_came_in_pieces() {
+    fn long_poll_is_ready_once_credits_add_up() {
         let wait = FetchWait::new(100);
-        let mut readers = Readers::default();
-        readers.watch(&wait);
+        let mut waiters = FetchWaiters::default();
+        waiters.watch(&wait);
         let mut ready = Box::pin(wait.ready());
         let mut cx = std::task::Context::from_waker(std::task::Waker::noop());
-        readers.credit(99);
+        waiters.credit(99);
         assert!(ready.as_mut().poll(&mut cx).is_pending());
-        readers.credit(1);
+        waiters.credit(1);
         assert!(ready.as_mut().poll(&mut cx).is_ready());
     }
 }

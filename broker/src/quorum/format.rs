@@ -19,7 +19,7 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 
-use super::codec::{Code, Malformed};
+use super::codec::{Codec, MalformedData};
 use super::proposal::{Entry, LogId};
 
 /// Layout of all files; a higher one comes from a newer Klamm and is refused.
@@ -34,23 +34,23 @@ const REPAIR: &str = "if other brokers have all the data, empty this broker's da
 
 /// Which of the files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(super) enum FileKind {
     Vote,
     Snapshot,
-    History,
+    Lineage,
     Log,
     Synced,
 }
 
-impl Kind {
+impl FileKind {
     pub(super) const ALL: [Self; 5] =
-        [Self::Synced, Self::Vote, Self::Snapshot, Self::History, Self::Log];
+        [Self::Synced, Self::Vote, Self::Snapshot, Self::Lineage, Self::Log];
 
     fn magic(self) -> &'static [u8; 4] {
         match self {
             Self::Vote => b"KLMV",
             Self::Snapshot => b"KLMS",
-            Self::History => b"KLMH",
+            Self::Lineage => b"KLMH",
             Self::Log => b"KLML",
             Self::Synced => b"KLMY",
         }
@@ -60,7 +60,7 @@ impl Kind {
         match self {
             Self::Vote => "quorum.vote",
             Self::Snapshot => "quorum.snapshot",
-            Self::History => "quorum.history",
+            Self::Lineage => "quorum.history",
             Self::Log => "quorum.log",
             Self::Synced => "quorum.synced",
         }
@@ -73,30 +73,30 @@ pub(crate) enum StoreError {
     #[error("{path}: {source}")]
     Io { path: PathBuf, source: io::Error },
     #[error("{path}: corrupt, or not a Klamm metadata file; hint: {REPAIR}")]
-    Foreign { path: PathBuf },
+    BadMagic { path: PathBuf },
     #[error(
         "{path}: format {found}, but this version supports up to {VERSION}; hint: run a newer \
          version of klamm"
     )]
-    Newer { path: PathBuf, found: u32 },
+    UnsupportedVersion { path: PathBuf, found: u32 },
     #[error("{path}: checksum mismatch; hint: {REPAIR}")]
-    Damaged { path: PathBuf },
+    ChecksumMismatch { path: PathBuf },
     #[error("{path}: entries from {next} on are missing or corrupt; hint: {REPAIR}")]
     Truncated { path: PathBuf, next: u64 },
     #[error("{path}: entry {index} at byte {position} is corrupt; hint: {REPAIR}")]
-    DamagedEntry { path: PathBuf, index: u64, position: usize },
+    CorruptEntry { path: PathBuf, index: u64, position: usize },
     #[error(
         "{path}: quorum recovery was interrupted; hint: run `klamm cluster recover --data-dir {}` \
          again",
         path.parent().unwrap_or(path).display()
     )]
-    HalfRecovered { path: PathBuf },
+    RecoveryInterrupted { path: PathBuf },
     #[error("{path}: {source}; hint: run a newer version of klamm")]
-    Unreadable { path: PathBuf, source: Malformed },
+    Unreadable { path: PathBuf, source: MalformedData },
 }
 
 /// The content of a file that is replaced whole, or the head of the log.
-pub(super) fn seal(kind: Kind, body: &[u8]) -> Vec<u8> {
+pub(super) fn seal(kind: FileKind, body: &[u8]) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(HEADER_BYTES + body.len());
     bytes.extend_from_slice(kind.magic());
     bytes.extend_from_slice(&VERSION.to_be_bytes());
@@ -106,42 +106,46 @@ pub(super) fn seal(kind: Kind, body: &[u8]) -> Vec<u8> {
 }
 
 /// What [`seal`] was given, if nothing has happened to it.
-pub(super) fn unseal<T: Code>(kind: Kind, bytes: &Bytes, path: &Path) -> Result<T, StoreError> {
+pub(super) fn unseal<T: Codec>(
+    kind: FileKind,
+    bytes: &Bytes,
+    path: &Path,
+) -> Result<T, StoreError> {
     let (crc, body) = header(kind, bytes, path)?;
     if crc_fast::crc32_iscsi(&body) != crc {
-        return Err(StoreError::Damaged { path: path.to_owned() });
+        return Err(StoreError::ChecksumMismatch { path: path.to_owned() });
     }
     let unreadable = |source| StoreError::Unreadable { path: path.to_owned(), source };
     T::from_bytes(body).map_err(unreadable)
 }
 
-fn header(kind: Kind, bytes: &Bytes, path: &Path) -> Result<(u32, Bytes), StoreError> {
+fn header(kind: FileKind, bytes: &Bytes, path: &Path) -> Result<(u32, Bytes), StoreError> {
     let path = path.to_owned();
     let Some((header, _)) = bytes.split_first_chunk::<HEADER_BYTES>() else {
-        return Err(StoreError::Foreign { path });
+        return Err(StoreError::BadMagic { path });
     };
     if header[..4] != kind.magic()[..] {
-        return Err(StoreError::Foreign { path });
+        return Err(StoreError::BadMagic { path });
     }
-    match number(header, 4) {
-        found if found > VERSION => Err(StoreError::Newer { path, found }),
-        _ => Ok((number(header, 8), bytes.slice(HEADER_BYTES..))),
+    match u32_at(header, 4) {
+        found if found > VERSION => Err(StoreError::UnsupportedVersion { path, found }),
+        _ => Ok((u32_at(header, 8), bytes.slice(HEADER_BYTES..))),
     }
 }
 
-fn number(bytes: &[u8], at: usize) -> u32 {
+fn u32_at(bytes: &[u8], at: usize) -> u32 {
     u32::from_be_bytes(bytes[at..at + 4].try_into().expect("four bytes"))
 }
 
-fn long(bytes: &[u8], at: usize) -> u64 {
+fn u64_at(bytes: &[u8], at: usize) -> u64 {
     u64::from_be_bytes(bytes[at..at + 8].try_into().expect("eight bytes"))
 }
 
 /// The head of a log whose entries up to `purged` are gone. Its length is always the same.
-pub(super) fn log_head(purged: Option<LogId>) -> Vec<u8> {
+pub(super) fn log_header(purged: Option<LogId>) -> Vec<u8> {
     let mut body = purged.to_bytes();
     body.resize(Some(super::proposal::log_id(0, 0)).to_bytes().len(), 0);
-    seal(Kind::Log, &body)
+    seal(FileKind::Log, &body)
 }
 
 /// Appends one entry that is written when all before the index `synced` are known to be synced.
@@ -166,10 +170,10 @@ fn entry_crc(header: &[u8], payload: &[u8]) -> u32 {
 fn entry_at(bytes: &Bytes, position: usize) -> Option<(u64, Bytes)> {
     let header = bytes.get(position..position + ENTRY_HEADER_BYTES)?;
     let start = position + ENTRY_HEADER_BYTES;
-    let end = start.checked_add(number(header, 0) as usize)?;
+    let end = start.checked_add(u32_at(header, 0) as usize)?;
     let payload = bytes.get(start..end)?;
-    let is_sound = number(header, 20) == entry_crc(&header[..20], payload);
-    is_sound.then(|| (long(header, 4), bytes.slice(start..end)))
+    let is_valid = u32_at(header, 20) == entry_crc(&header[..20], payload);
+    is_valid.then(|| (u64_at(header, 4), bytes.slice(start..end)))
 }
 
 /// What a log file holds.
@@ -183,16 +187,16 @@ pub(super) struct Scan {
 
 /// Reads a log file.
 pub(super) fn scan(bytes: &Bytes, path: &Path) -> Result<Scan, StoreError> {
-    let (crc, rest) = header(Kind::Log, bytes, path)?;
+    let (crc, rest) = header(FileKind::Log, bytes, path)?;
     let unreadable = |source| StoreError::Unreadable { path: path.to_owned(), source };
-    let head = log_head(None).len();
-    let body = rest.get(..head - HEADER_BYTES);
+    let header_len = log_header(None).len();
+    let body = rest.get(..header_len - HEADER_BYTES);
     if body.is_none_or(|body| crc_fast::crc32_iscsi(body) != crc) {
-        return Err(StoreError::Damaged { path: path.to_owned() });
+        return Err(StoreError::ChecksumMismatch { path: path.to_owned() });
     }
-    let purged: Option<LogId> = Code::read(&mut rest.clone()).map_err(unreadable)?;
+    let purged: Option<LogId> = Codec::read(&mut rest.clone()).map_err(unreadable)?;
     let mut next = purged.map_or(0, |purged| purged.index + 1);
-    let mut scan = Scan { purged, entries: Vec::new(), end: head };
+    let mut scan = Scan { purged, entries: Vec::new(), end: header_len };
     while let Some((index, payload)) = entry_at(bytes, scan.end)
         && index == next
     {
@@ -202,25 +206,25 @@ pub(super) fn scan(bytes: &Bytes, path: &Path) -> Result<Scan, StoreError> {
         next += 1;
     }
     // Written when the bad one was known to be synced.
-    let is_later = |synced: u64| synced > next && synced - next < 1 << 32;
-    let later = (scan.end + 1..bytes.len().saturating_sub(ENTRY_HEADER_BYTES))
-        .filter(|at| is_later(long(bytes, at + 12)))
+    let was_synced = |synced: u64| synced > next && synced - next < 1 << 32;
+    let has_synced_successor = (scan.end + 1..bytes.len().saturating_sub(ENTRY_HEADER_BYTES))
+        .filter(|at| was_synced(u64_at(bytes, at + 12)))
         .any(|at| entry_at(bytes, at).is_some());
-    if later {
+    if has_synced_successor {
         let (index, position) = (next, scan.end);
-        return Err(StoreError::DamagedEntry { path: path.to_owned(), index, position });
+        return Err(StoreError::CorruptEntry { path: path.to_owned(), index, position });
     }
     Ok(scan)
 }
 
 /// The consecutive intact entries from the index `first` on, even if something before them is corrupt.
 pub(super) fn salvage(bytes: &Bytes, path: &Path, first: u64) -> Result<Vec<Entry>, StoreError> {
-    if let Err(error @ StoreError::Newer { .. }) = header(Kind::Log, bytes, path) {
+    if let Err(error @ StoreError::UnsupportedVersion { .. }) = header(FileKind::Log, bytes, path) {
         return Err(error);
     }
     let unreadable = |source| StoreError::Unreadable { path: path.to_owned(), source };
     let mut position = (0..bytes.len().saturating_sub(ENTRY_HEADER_BYTES))
-        .find(|at| long(bytes, at + 4) == first && entry_at(bytes, *at).is_some())
+        .find(|at| u64_at(bytes, at + 4) == first && entry_at(bytes, *at).is_some())
         .unwrap_or(bytes.len());
     let mut entries = Vec::new();
     while let Some((index, payload)) = entry_at(bytes, position)

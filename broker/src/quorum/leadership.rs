@@ -12,11 +12,11 @@ use wire::Uuid;
 use world::watch;
 
 use super::proposal::Types;
-use super::transport::node_of;
-use super::{Core, ELECTION_MS};
+use super::transport::broker_id_of;
+use super::{Core, ELECTION_TIMEOUT_MS};
 
 /// How often it is looked at whether the leader is still heard of.
-const LOOK: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Who the active controller is, as far as this node knows.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -26,7 +26,7 @@ pub(crate) struct Leadership {
     /// Counts the elections.
     pub(crate) term: u64,
     /// Whether this node leads and knows all that was decided before it did: it is the active controller.
-    pub(crate) is_me: bool,
+    pub(crate) is_active: bool,
     /// Since when this holds: monotonic time.
     pub(crate) since: Duration,
     /// Why this node takes part no more: its disk has failed. It does not recover from that by itself.
@@ -36,7 +36,7 @@ pub(crate) struct Leadership {
 impl Leadership {
     /// The term in which this node is the active controller, if it is.
     pub(crate) fn active_term(&self) -> Option<u64> {
-        self.is_me.then_some(self.term)
+        self.is_active.then_some(self.term)
     }
 
     fn read(core: &Core, metrics: &RaftMetrics<Types>) -> Self {
@@ -44,19 +44,19 @@ impl Leadership {
         let failure = metrics.running_state.as_ref().err();
         let failure = failure.filter(|fatal| !matches!(fatal, Fatal::Stopped));
         let failure = failure.map(|fatal| fatal.to_string().into());
-        let failure = core.histories.why_over().or(failure);
-        let leader = if core.hears_leader() {
-            metrics.current_leader.filter(|_| is_running).map(node_of)
+        let failure = core.lineage_store.superseded_reason().or(failure);
+        let leader = if core.has_leader_contact() {
+            metrics.current_leader.filter(|_| is_running).map(broker_id_of)
         } else {
             // Others may not know yet that this node leads no more.
-            core.observed.get().filter(|id| *id != core.identity.node)
+            core.observed_leader.get().filter(|id| *id != core.identity.node)
         };
         let applied = metrics.last_applied.map(|last| last.leader_id.term);
         // What began the term is applied, so all that was decided before is.
         let is_caught_up = applied == Some(metrics.current_term);
-        let is_me = is_caught_up && leader == Some(core.identity.node);
+        let is_active = is_caught_up && leader == Some(core.identity.node);
         let since = core.world.clock.tick();
-        Self { leader, term: metrics.current_term, is_me, since, failure }
+        Self { leader, term: metrics.current_term, is_active, since, failure }
     }
 
     fn is_same(&self, other: &Self) -> bool {
@@ -76,8 +76,8 @@ pub(super) fn watch(core: &Core) -> watch::Receiver<Leadership> {
             tokio::select! {
                 biased;
                 changed = metrics.changed() => if changed.is_err() { break },
-                () = core.stirred.notified() => {}
-                () = core.world.clock.sleep(LOOK) => {}
+                () = core.leadership_changed.notified() => {}
+                () = core.world.clock.sleep(POLL_INTERVAL) => {}
             }
             let next = Leadership::read(&core, &metrics.borrow_and_update());
             let last = sender.borrow().clone();
@@ -95,46 +95,47 @@ pub(super) fn watch(core: &Core) -> watch::Receiver<Leadership> {
         }
         // It was stopped, or its disk has failed: whoever leads by now, it is not known here.
         let last = Leadership::read(&core, &metrics.borrow_watched());
-        sender.send(Leadership { leader: None, is_me: false, ..last });
+        sender.send(Leadership { leader: None, is_active: false, ..last });
     });
     receiver
 }
 
 /// Whether somebody leads whom a majority hears, as far as this node can know.
-pub(super) fn is_led(core: &Core) -> bool {
-    let leads = core.raft.metrics().borrow_watched().current_leader == Some(core.identity.id());
-    if leads { has_lease(core) } else { core.hears_leader() }
+pub(super) fn has_live_leader(core: &Core) -> bool {
+    let is_leader = core.raft.metrics().borrow_watched().current_leader == Some(core.identity.id());
+    if is_leader { has_lease(core) } else { core.has_leader_contact() }
 }
 
 /// Whether a majority has heard of this leader so lately that nobody else was elected.
 pub(super) fn has_lease(core: &Core) -> bool {
-    is_answered(core, Duration::from_millis(ELECTION_MS.end))
+    is_acked_within(core, Duration::from_millis(ELECTION_TIMEOUT_MS.end))
 }
 
 /// Whether this node leads, and a majority has answered what it said within `time`.
-pub(super) fn is_answered(core: &Core, time: Duration) -> bool {
+pub(super) fn is_acked_within(core: &Core, window: Duration) -> bool {
     let metrics = core.raft.metrics();
     let metrics = metrics.borrow_watched();
-    let is_alone = metrics.membership_config.voter_ids().count() == 1;
+    let is_only_voter = metrics.membership_config.voter_ids().count() == 1;
     metrics.current_leader == Some(core.identity.id())
-        && (is_alone || metrics.last_quorum_acked.is_some_and(|at| at.elapsed() < time))
+        && (is_only_voter || metrics.last_quorum_acked.is_some_and(|at| at.elapsed() < window))
 }
 
 /// The voter that knows most, if this node leads and others hear it.
-pub(super) fn heir(core: &Core) -> Option<u64> {
+pub(super) fn successor(core: &Core) -> Option<u64> {
     // Without a majority nobody is elected.
     if !has_lease(core) {
         return None;
     }
     let metrics = core.raft.metrics();
     let metrics = metrics.borrow_watched();
-    let me = core.identity.id();
-    if metrics.current_leader != Some(me) || metrics.running_state.is_err() {
+    let local_id = core.identity.id();
+    if metrics.current_leader != Some(local_id) || metrics.running_state.is_err() {
         return None;
     }
-    let voters = metrics.membership_config.voter_ids().filter(|id| *id != me);
-    let known = |id: &u64| metrics.replication.as_ref().and_then(|all| *all.get(id)?);
-    voters.max_by_key(|id| (known(id), std::cmp::Reverse(*id)))
+    let voters = metrics.membership_config.voter_ids().filter(|id| *id != local_id);
+    let matched =
+        |id: &u64| metrics.replication.as_ref().and_then(|replication| *replication.get(id)?);
+    voters.max_by_key(|id| (matched(id), std::cmp::Reverse(*id)))
 }
 
 /// How far the voters are, as one of them knows. Positions are those of the log, behind the last entry.
@@ -155,7 +156,7 @@ pub(crate) struct VoterProgress {
     /// Where its log ends; of others only the leader knows.
     pub(crate) log_end: Option<u64>,
     /// How long ago the leader said what it has answered; only the leader knows.
-    pub(crate) answered: Option<Duration>,
+    pub(crate) since_last_ack: Option<Duration>,
 }
 
 pub(super) fn progress(core: &Core) -> Progress {
@@ -171,7 +172,7 @@ pub(super) fn progress(core: &Core) -> Progress {
         };
         Some(stored.map_or(0, |last| last + 1))
     };
-    let answered = |id: u64| {
+    let since_last_ack = |id: u64| {
         let heartbeats = metrics.heartbeat.as_ref()?;
         if id == core.identity.id() {
             return Some(Duration::ZERO);
@@ -179,19 +180,19 @@ pub(super) fn progress(core: &Core) -> Progress {
         heartbeats.get(&id)?.as_ref().map(|at| at.elapsed())
     };
     let voters = membership.voter_ids().map(|id| VoterProgress {
-        id: node_of(id),
+        id: broker_id_of(id),
         directory: membership.get_node(&id).map_or(Uuid::ZERO, |voter| voter.directory),
         log_end: log_end(id),
-        answered: answered(id),
+        since_last_ack: since_last_ack(id),
     });
     let committed = metrics.committed_membership_config.membership();
     let sets = || membership.get_joint_config().iter().chain(committed.get_joint_config());
     let changing = sets().flatten().filter(|id| !sets().all(|set| set.contains(id)));
     Progress {
-        leader: metrics.current_leader.map(node_of),
+        leader: metrics.current_leader.map(broker_id_of),
         term: metrics.current_term,
         high_watermark: metrics.local_committed.map_or(0, |last| last.index + 1),
         voters: voters.collect(),
-        changing: changing.copied().map(node_of).collect(),
+        changing: changing.copied().map(broker_id_of).collect(),
     }
 }

@@ -20,10 +20,10 @@ use tokio::sync::Mutex;
 use world::tasks::spawn_local;
 use world::{File, OpenMode, World};
 
-use super::codec::Code;
-use super::format::{Kind, StoreError, log_head, put_entry, scan, seal, unseal};
+use super::codec::Codec;
+use super::disk_writer::DiskWriter;
+use super::format::{FileKind, StoreError, log_header, put_entry, scan, seal, unseal};
 use super::proposal::{Entry, LogId, Types, Vote};
-use super::room::Patient;
 use super::synced;
 
 /// Bytes of entries that one message to a follower holds, if it holds more than one entry.
@@ -38,11 +38,11 @@ pub(crate) struct LogStore(Rc<Inner>);
 
 struct Inner {
     world: World,
-    folder: PathBuf,
+    dir: PathBuf,
     state: RefCell<State>,
     /// Held while the disk is at work, so that it gets one thing after the other.
-    disk: Mutex<()>,
-    patient: Patient,
+    io_lock: Mutex<()>,
+    writer: DiskWriter,
     /// The file of [`synced`].
     marker: Arc<dyn File>,
 }
@@ -51,7 +51,7 @@ struct Inner {
 struct State {
     vote: Option<Vote>,
     purged: Option<LogId>,
-    entries: BTreeMap<u64, Kept>,
+    entries: BTreeMap<u64, StoredEntry>,
     file: Arc<dyn File>,
     /// Where the file ends, once what is at work on it is done.
     end: u64,
@@ -60,7 +60,7 @@ struct State {
     /// Up to here the file has blocks of its own.
     reserved: u64,
     /// Who is told once what is unwritten is synced.
-    unsynced: Vec<IOFlushed<Types>>,
+    callbacks: Vec<IOFlushed<Types>>,
     /// The first entry that is not known to be synced.
     unsynced_from: Option<u64>,
     syncing: bool,
@@ -68,7 +68,7 @@ struct State {
 }
 
 /// An entry and where it begins in the file.
-struct Kept {
+struct StoredEntry {
     entry: Entry,
     position: u64,
 }
@@ -83,57 +83,57 @@ fn reserve(file: &dyn File, end: u64) -> u64 {
     }
 }
 
-fn copy(error: &io::Error) -> io::Error {
+fn clone_error(error: &io::Error) -> io::Error {
     io::Error::new(error.kind(), error.to_string())
 }
 
 impl LogStore {
     /// Opens what a former process left in `folder`, and drops a torn end.
-    pub(crate) fn open(world: World, folder: &Path) -> Result<Self, StoreError> {
+    pub(crate) fn open(world: World, dir: &Path) -> Result<Self, StoreError> {
         let disk = &world.disk;
-        let failed = |path: &Path| {
+        let io_error = |path: &Path| {
             let path = path.to_owned();
             move |source| StoreError::Io { path, source }
         };
-        disk.create_dir_all_synced(folder).map_err(failed(folder))?;
-        let path = folder.join(Kind::Vote.name());
+        disk.create_dir_all_synced(dir).map_err(io_error(dir))?;
+        let path = dir.join(FileKind::Vote.name());
         let vote = if disk.exists(&path) {
-            let bytes = disk.read(&path).map_err(failed(&path))?;
-            Some(unseal(Kind::Vote, &bytes.into(), &path)?)
+            let bytes = disk.read(&path).map_err(io_error(&path))?;
+            Some(unseal(FileKind::Vote, &bytes.into(), &path)?)
         } else {
             None
         };
-        let path = folder.join(Kind::Log.name());
+        let path = dir.join(FileKind::Log.name());
         if !disk.exists(&path) {
-            disk.write_atomic(&path, &log_head(None)).map_err(failed(&path))?;
+            disk.write_atomic(&path, &log_header(None)).map_err(io_error(&path))?;
         }
-        let file = disk.open(&path, OpenMode::Write).map_err(failed(&path))?;
+        let file = disk.open(&path, OpenMode::Write).map_err(io_error(&path))?;
         // After a failed sync memory may show what never was on the disk, and a sync of it succeeds.
-        file.forget_cached(0, file.len().map_err(failed(&path))?);
-        let bytes = disk.read(&path).map_err(failed(&path))?;
+        file.drop_cached(0, file.len().map_err(io_error(&path))?);
+        let bytes = disk.read(&path).map_err(io_error(&path))?;
         let len = bytes.len();
         let scan = scan(&bytes.into(), &path)?;
-        let marker = folder.join(Kind::Synced.name());
+        let marker = dir.join(FileKind::Synced.name());
         let last = scan.entries.last().map(|(_, entry)| entry.log_id).or(scan.purged);
         let next = last.map_or(0, |last| last.index + 1);
         if next < synced::read(&**disk, &marker) {
             return Err(StoreError::Truncated { path, next });
         }
-        let marker = disk.open(&marker, OpenMode::Create).map_err(failed(&marker))?;
+        let marker = disk.open(&marker, OpenMode::Create).map_err(io_error(&marker))?;
         if scan.end < len {
             tracing::warn!(
                 bytes = len - scan.end,
                 "truncated an incomplete entry at the end of the metadata log"
             );
-            file.set_len(scan.end as u64).map_err(failed(&path))?;
+            file.set_len(scan.end as u64).map_err(io_error(&path))?;
         }
         let end = scan.end as u64;
         let reserved = reserve(&*file, end);
         // What a killed process wrote and did not sync counts as stored from here on.
-        file.sync_data().map_err(failed(&path))?;
-        disk.sync_dir(folder).map_err(failed(folder))?;
+        file.sync_data().map_err(io_error(&path))?;
+        disk.sync_dir(dir).map_err(io_error(dir))?;
         let entries = scan.entries.into_iter().map(|(position, entry)| {
-            (entry.log_id.index, Kept { entry, position: position as u64 })
+            (entry.log_id.index, StoredEntry { entry, position: position as u64 })
         });
         let state = State {
             vote,
@@ -143,14 +143,14 @@ impl LogStore {
             end,
             unwritten: Vec::new(),
             reserved,
-            unsynced: Vec::new(),
+            callbacks: Vec::new(),
             unsynced_from: None,
             syncing: false,
             failure: None,
         };
-        let (folder, state) = (folder.to_owned(), RefCell::new(state));
-        let (disk, patient) = (Mutex::default(), Patient::new(world.clone()));
-        Ok(Self(Rc::new(Inner { world, folder, state, disk, patient, marker })))
+        let (dir, state) = (dir.to_owned(), RefCell::new(state));
+        let (disk, writer) = (Mutex::default(), DiskWriter::new(world.clone()));
+        Ok(Self(Rc::new(Inner { world, dir, state, io_lock: disk, writer, marker })))
     }
 
     /// Whether this voter has never promised nor stored anything.
@@ -165,19 +165,19 @@ impl LogStore {
     }
 
     /// Whether an entry is known here, be it in a snapshot by now.
-    pub(super) fn holds(&self, id: &LogId) -> bool {
+    pub(super) fn contains(&self, id: &LogId) -> bool {
         let state = self.0.state.borrow();
         state.purged.is_some_and(|purged| purged.index >= id.index)
-            || state.entries.get(&id.index).is_some_and(|kept| kept.entry.log_id == *id)
+            || state.entries.get(&id.index).is_some_and(|stored| stored.entry.log_id == *id)
     }
 
     /// Syncs until nothing is left to sync.
-    fn sync_soon(&self) {
+    fn spawn_sync(&self) {
         if !std::mem::replace(&mut self.0.state.borrow_mut().syncing, true) {
             let this = self.clone();
             spawn_local(async move {
-                while !this.0.state.borrow().unsynced.is_empty() {
-                    let _disk = this.0.disk.lock().await;
+                while !this.0.state.borrow().callbacks.is_empty() {
+                    let _io_guard = this.0.io_lock.lock().await;
                     // Whoever appended is told; there is nobody else to tell.
                     let _ = this.sync().await;
                 }
@@ -188,56 +188,57 @@ impl LogStore {
 
     /// Writes and syncs what was appended, and tells openraft. The disk is held by the caller.
     async fn sync(&self) -> io::Result<()> {
-        let (unsynced, next, write) = {
+        let (callbacks, next, write) = {
             let state = &mut *self.0.state.borrow_mut();
-            let (file, begin, reserved) = (Arc::clone(&state.file), state.end, state.reserved);
+            let (file, start_position, reserved) =
+                (Arc::clone(&state.file), state.end, state.reserved);
             let bytes = std::mem::take(&mut state.unwritten);
             state.end += bytes.len() as u64;
             let end = state.end;
             let (marker, next) = (Arc::clone(&self.0.marker), state.next_index());
             let write = move |_: &dyn world::Disk| {
-                let is_short = end + RESERVE_BYTES > reserved;
-                let reserved = if is_short { reserve(&*file, end) } else { reserved };
-                file.write_all_at(&[IoSlice::new(&bytes)], begin)?;
+                let needs_reserve = end + RESERVE_BYTES > reserved;
+                let reserved = if needs_reserve { reserve(&*file, end) } else { reserved };
+                file.write_all_at(&[IoSlice::new(&bytes)], start_position)?;
                 file.sync_data()?;
                 synced::raise(&*marker, next.unwrap_or(0));
                 Ok(reserved)
             };
-            (std::mem::take(&mut state.unsynced), next, write)
+            (std::mem::take(&mut state.callbacks), next, write)
         };
-        if unsynced.is_empty() {
-            return self.check();
+        if callbacks.is_empty() {
+            return self.check_failure();
         }
-        let synced = self.on_disk(write).await.map(|reserved| {
+        let result = self.run_io(write).await.map(|reserved| {
             let mut state = self.0.state.borrow_mut();
             state.reserved = reserved;
             // More may have been appended meanwhile.
             state.unsynced_from = next.filter(|_| state.next_index() > next);
         });
-        for callback in unsynced {
-            callback.io_completed(synced.as_ref().copied().map_err(copy));
+        for callback in callbacks {
+            callback.io_completed(result.as_ref().copied().map_err(clone_error));
         }
-        synced
+        result
     }
 
     /// Has the pool do something to the files, whose failure is final.
-    async fn on_disk<T: Send + 'static>(
+    async fn run_io<T: Send + 'static>(
         &self,
         work: impl Fn(&dyn world::Disk) -> io::Result<T> + Send + Sync + 'static,
     ) -> io::Result<T> {
-        self.check()?;
-        self.0.patient.run(work).await.inspect_err(|error| self.fail(error))
+        self.check_failure()?;
+        self.0.writer.run(work).await.inspect_err(|error| self.fail(error))
     }
 
     /// The way to the disk, for what else is written there.
-    pub(super) fn patient(&self) -> Patient {
-        self.0.patient.clone()
+    pub(super) fn writer(&self) -> DiskWriter {
+        self.0.writer.clone()
     }
 
-    fn check(&self) -> io::Result<()> {
+    fn check_failure(&self) -> io::Result<()> {
         match &self.0.state.borrow().failure {
             None => Ok(()),
-            Some(why) => Err(io::Error::other(format!("the metadata log has failed: {why}"))),
+            Some(reason) => Err(io::Error::other(format!("the metadata log has failed: {reason}"))),
         }
     }
 
@@ -247,8 +248,8 @@ impl LogStore {
     }
 
     /// Takes entries behind the others, to be written soon.
-    fn take(&self, entries: Vec<Entry>, callback: IOFlushed<Types>) -> io::Result<()> {
-        self.check()?;
+    fn buffer_entries(&self, entries: Vec<Entry>, callback: IOFlushed<Types>) -> io::Result<()> {
+        self.check_failure()?;
         let Some(first) = entries.first().map(|entry| entry.log_id.index) else {
             callback.io_completed(Ok(()));
             return Ok(());
@@ -259,9 +260,9 @@ impl LogStore {
         for entry in entries {
             let position = state.end + state.unwritten.len() as u64;
             put_entry(&entry, unsynced_from, &mut state.unwritten);
-            state.entries.insert(entry.log_id.index, Kept { entry, position });
+            state.entries.insert(entry.log_id.index, StoredEntry { entry, position });
         }
-        state.unsynced.push(callback);
+        state.callbacks.push(callback);
         Ok(())
     }
 }
@@ -280,16 +281,16 @@ impl RaftLogReader<Types> for LogStore {
         range: RB,
     ) -> io::Result<Vec<Entry>> {
         let state = self.0.state.borrow();
-        Ok(state.entries.range(range).map(|(_, kept)| kept.entry.clone()).collect())
+        Ok(state.entries.range(range).map(|(_, stored)| stored.entry.clone()).collect())
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
         let state = self.0.state.borrow();
-        let begin = state.entries.get(&start).map_or(0, |kept| kept.position);
-        let some = state.entries.range(start..end).take_while(|(index, kept)| {
-            **index == start || kept.position - begin < MESSAGE_BYTES_MAX
+        let start_position = state.entries.get(&start).map_or(0, |stored| stored.position);
+        let entries = state.entries.range(start..end).take_while(|(index, stored)| {
+            **index == start || stored.position - start_position < MESSAGE_BYTES_MAX
         });
-        Ok(some.map(|(_, kept)| kept.entry.clone()).collect())
+        Ok(entries.map(|(_, stored)| stored.entry.clone()).collect())
     }
 
     async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
@@ -302,7 +303,7 @@ impl RaftLogStorage<Types> for LogStore {
 
     async fn get_log_state(&mut self) -> io::Result<LogState<Types>> {
         let state = self.0.state.borrow();
-        let last = state.entries.last_key_value().map(|(_, kept)| kept.entry.log_id);
+        let last = state.entries.last_key_value().map(|(_, stored)| stored.entry.log_id);
         Ok(LogState { last_purged_log_id: state.purged, last_log_id: last.or(state.purged) })
     }
 
@@ -311,11 +312,11 @@ impl RaftLogStorage<Types> for LogStore {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
-        let _disk = self.0.disk.lock().await;
+        let _io_guard = self.0.io_lock.lock().await;
         self.sync().await?;
-        let path = self.0.folder.join(Kind::Vote.name());
-        let bytes = seal(Kind::Vote, &vote.to_bytes());
-        self.on_disk(move |disk| disk.replace(&path, &bytes)).await?;
+        let path = self.0.dir.join(FileKind::Vote.name());
+        let bytes = seal(FileKind::Vote, &vote.to_bytes());
+        self.run_io(move |disk| disk.replace(&path, &bytes)).await?;
         self.0.state.borrow_mut().vote = Some(*vote);
         Ok(())
     }
@@ -324,48 +325,48 @@ impl RaftLogStorage<Types> for LogStore {
     where
         I: IntoIterator<Item = Entry>,
     {
-        self.take(entries.into_iter().collect(), callback)?;
-        self.sync_soon();
+        self.buffer_entries(entries.into_iter().collect(), callback)?;
+        self.spawn_sync();
         Ok(())
     }
 
     async fn truncate_after(&mut self, last: Option<LogId>) -> io::Result<()> {
-        let _disk = self.0.disk.lock().await;
+        let _io_guard = self.0.io_lock.lock().await;
         self.sync().await?;
         let (file, end) = {
             let mut state = self.0.state.borrow_mut();
             let first = last.map_or(0, |last| last.index + 1);
-            let void = state.entries.split_off(&first);
-            let Some((_, kept)) = void.first_key_value() else { return Ok(()) };
-            state.end = kept.position;
+            let removed = state.entries.split_off(&first);
+            let Some((_, stored)) = removed.first_key_value() else { return Ok(()) };
+            state.end = stored.position;
             (Arc::clone(&state.file), state.end)
         };
         let marker = Arc::clone(&self.0.marker);
-        let cut = move |_: &dyn world::Disk| {
+        let truncate = move |_: &dyn world::Disk| {
             synced::clear(&*marker)?;
             file.set_len(end)?;
             let reserved = reserve(&*file, end);
             file.sync_data().map(|()| reserved)
         };
-        self.0.state.borrow_mut().reserved = self.on_disk(cut).await?;
+        self.0.state.borrow_mut().reserved = self.run_io(truncate).await?;
         Ok(())
     }
 
     async fn purge(&mut self, upto: LogId) -> io::Result<()> {
-        let _disk = self.0.disk.lock().await;
+        let _io_guard = self.0.io_lock.lock().await;
         self.sync().await?;
-        let mut bytes = log_head(Some(upto));
+        let mut bytes = log_header(Some(upto));
         let mut entries = BTreeMap::new();
-        for (index, kept) in self.0.state.borrow().entries.range(upto.index + 1..) {
+        for (index, stored) in self.0.state.borrow().entries.range(upto.index + 1..) {
             let position = bytes.len() as u64;
-            put_entry(&kept.entry, *index, &mut bytes);
-            entries.insert(*index, Kept { entry: kept.entry.clone(), position });
+            put_entry(&stored.entry, *index, &mut bytes);
+            entries.insert(*index, StoredEntry { entry: stored.entry.clone(), position });
         }
-        let (path, end) = (self.0.folder.join(Kind::Log.name()), bytes.len() as u64);
-        let space = self.0.world.disk.space(&self.0.folder);
-        let has_room = space.is_ok_and(|space| space.available > end + 2 * RESERVE_BYTES);
+        let (path, end) = (self.0.dir.join(FileKind::Log.name()), bytes.len() as u64);
+        let space = self.0.world.disk.space(&self.0.dir);
+        let has_space = space.is_ok_and(|space| space.available > end + 2 * RESERVE_BYTES);
         // Where the log ends before that, a new one has to begin: what comes next does not follow on this one.
-        if !has_room && !entries.is_empty() {
+        if !has_space && !entries.is_empty() {
             let mut state = self.0.state.borrow_mut();
             (state.purged, state.entries) =
                 (Some(upto), state.entries.split_off(&(upto.index + 1)));
@@ -377,7 +378,7 @@ impl RaftLogStorage<Types> for LogStore {
             let reserved = reserve(&*file, end);
             Ok((file, reserved))
         };
-        let (file, reserved) = self.on_disk(replace).await?;
+        let (file, reserved) = self.run_io(replace).await?;
         let mut state = self.0.state.borrow_mut();
         (state.purged, state.entries) = (Some(upto), entries);
         (state.file, state.end, state.reserved) = (file, end, reserved);

@@ -21,27 +21,27 @@ use super::proposal::{Entry, Proposal, Runtime, Types, Vote, log_id};
 
 /// Runs `test` with a folder of its own.
 fn run(test: impl AsyncFnOnce(World, PathBuf)) {
-    let folder = tempfile::tempdir().expect("there is room for a folder");
+    let dir = tempfile::tempdir().expect("there is room for a folder");
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.expect("a runtime starts");
     LocalSet::new().block_on(&runtime, async {
-        test(World::real(RealOptions::default()), folder.path().join("quorum")).await;
+        test(World::real(RealOptions::default()), dir.path().join("quorum")).await;
     });
 }
 
 fn entry(term: u64, index: u64) -> Entry {
     let records = Bytes::from(vec![u8::try_from(index).expect("it is small"); 20]);
-    let payload = EntryPayload::Normal(Proposal { decided_on: index, records });
+    let payload = EntryPayload::Normal(Proposal { base_version: index, records });
     Entry { log_id: log_id(term, index), payload }
 }
 
 /// Appends entries with one sync.
 async fn append(store: &mut LogStore, entries: impl IntoIterator<Item = Entry>) {
-    let (tell, told) =
+    let (tx, rx) =
         <<Runtime as AsyncRuntime>::Oneshot as openraft::async_runtime::Oneshot>::channel();
     let entries: Vec<Entry> = entries.into_iter().collect();
-    store.append(entries, IOFlushed::<Types>::signal(tell)).await.expect("appends");
-    told.await.expect("is answered").expect("is synced");
+    store.append(entries, IOFlushed::<Types>::signal(tx)).await.expect("appends");
+    rx.await.expect("is answered").expect("is synced");
 }
 
 async fn entries(store: &mut LogStore) -> Vec<Entry> {
@@ -49,15 +49,15 @@ async fn entries(store: &mut LogStore) -> Vec<Entry> {
 }
 
 /// Entries 0, 1 with one sync, then 2, 3, 4 with another.
-async fn written(world: &World, folder: &Path) -> LogStore {
-    let mut store = LogStore::open(world.clone(), folder).expect("opens");
+async fn populated_store(world: &World, dir: &Path) -> LogStore {
+    let mut store = LogStore::open(world.clone(), dir).expect("opens");
     assert!(store.is_empty());
     append(&mut store, [entry(1, 0), entry(1, 1)]).await;
     append(&mut store, [entry(1, 2), entry(1, 3), entry(2, 4)]).await;
     store
 }
 
-fn all() -> Vec<Entry> {
+fn all_entries() -> Vec<Entry> {
     vec![entry(1, 0), entry(1, 1), entry(1, 2), entry(1, 3), entry(2, 4)]
 }
 
@@ -66,107 +66,110 @@ fn replace(disk: &Arc<dyn Disk>, path: &Path, bytes: &[u8]) {
 }
 
 #[test]
-fn vote_and_entries_come_back() {
-    run(async |world, folder| {
-        let mut store = written(&world, &folder).await;
+fn vote_and_entries_survive_a_reopen() {
+    run(async |world, dir| {
+        let mut store = populated_store(&world, &dir).await;
         let vote = Vote::new_committed(7, 3);
         store.save_vote(&vote).await.expect("saves");
-        let mut store = LogStore::open(world, &folder).expect("opens");
+        let mut store = LogStore::open(world, &dir).expect("opens");
         assert_eq!(store.read_vote().await.expect("reads"), Some(vote));
-        assert_eq!(entries(&mut store).await, all());
+        assert_eq!(entries(&mut store).await, all_entries());
         let state = store.get_log_state().await.expect("reads");
         assert_eq!((state.last_purged_log_id, state.last_log_id), (None, Some(log_id(2, 4))));
     });
 }
 
 #[test]
-fn what_was_cut_off_stays_away_and_others_follow() {
-    run(async |world, folder| {
-        let mut store = written(&world, &folder).await;
+fn truncation_is_durable_and_appends_continue_after_it() {
+    run(async |world, dir| {
+        let mut store = populated_store(&world, &dir).await;
         store.truncate_after(Some(log_id(1, 2))).await.expect("cuts");
         append(&mut store, [entry(3, 3)]).await;
-        let wanted = [entry(1, 0), entry(1, 1), entry(1, 2), entry(3, 3)];
-        assert_eq!(entries(&mut store).await, wanted);
-        let mut store = LogStore::open(world.clone(), &folder).expect("opens");
-        assert_eq!(entries(&mut store).await, wanted);
+        let expected = [entry(1, 0), entry(1, 1), entry(1, 2), entry(3, 3)];
+        assert_eq!(entries(&mut store).await, expected);
+        let mut store = LogStore::open(world.clone(), &dir).expect("opens");
+        assert_eq!(entries(&mut store).await, expected);
         store.truncate_after(None).await.expect("cuts");
-        let mut store = LogStore::open(world, &folder).expect("opens");
+        let mut store = LogStore::open(world, &dir).expect("opens");
         assert_eq!(entries(&mut store).await, []);
     });
 }
 
 #[test]
-fn a_purge_leaves_the_entries_behind_it() {
-    run(async |world, folder| {
-        let mut store = written(&world, &folder).await;
+fn purge_keeps_the_later_entries() {
+    run(async |world, dir| {
+        let mut store = populated_store(&world, &dir).await;
         store.purge(log_id(1, 2)).await.expect("purges");
         append(&mut store, [entry(2, 5)]).await;
         for _ in 0..2 {
             assert_eq!(entries(&mut store).await, [entry(1, 3), entry(2, 4), entry(2, 5)]);
             let state = store.get_log_state().await.expect("reads");
             assert_eq!(state.last_purged_log_id, Some(log_id(1, 2)));
-            store = LogStore::open(world.clone(), &folder).expect("opens");
+            store = LogStore::open(world.clone(), &dir).expect("opens");
         }
         // A snapshot may be ahead of the log: what comes next is behind the snapshot.
         store.purge(log_id(3, 40)).await.expect("purges");
         append(&mut store, [entry(3, 41)]).await;
-        let mut store = LogStore::open(world, &folder).expect("opens");
+        let mut store = LogStore::open(world, &dir).expect("opens");
         assert_eq!(entries(&mut store).await, [entry(3, 41)]);
     });
 }
 
 #[test]
-fn a_log_that_is_cut_anywhere_holds_its_sound_beginning() {
-    run(async |world, folder| {
-        drop(written(&world, &folder).await);
-        let path = folder.join("quorum.log");
-        let whole = world.disk.read(&path).expect("reads");
-        let mut found = 5;
-        for len in (41..whole.len()).rev() {
-            replace(&world.disk, &path, &whole[..len]);
-            let refused = LogStore::open(world.clone(), &folder).err();
+fn log_truncated_at_any_byte_keeps_its_valid_prefix() {
+    run(async |world, dir| {
+        drop(populated_store(&world, &dir).await);
+        let path = dir.join("quorum.log");
+        let original = world.disk.read(&path).expect("reads");
+        let mut recovered = 5;
+        for len in (41..original.len()).rev() {
+            replace(&world.disk, &path, &original[..len]);
+            let error = LogStore::open(world.clone(), &dir).err();
             assert!(
-                matches!(refused, Some(StoreError::Truncated { .. })),
-                "it was synced: {refused:?}"
+                matches!(error, Some(StoreError::Truncated { .. })),
+                "it was synced: {error:?}"
             );
-            replace(&world.disk, &folder.join("quorum.synced"), &[]);
-            let mut store = LogStore::open(world.clone(), &folder).expect("opens");
-            let left = entries(&mut store).await;
-            assert_eq!(left, all()[..left.len()], "cut to {len}");
-            assert!(left.len() == found || left.len() + 1 == found, "cut to {len}");
-            found = left.len();
+            replace(&world.disk, &dir.join("quorum.synced"), &[]);
+            let mut store = LogStore::open(world.clone(), &dir).expect("opens");
+            let remaining = entries(&mut store).await;
+            assert_eq!(remaining, all_entries()[..remaining.len()], "cut to {len}");
+            assert!(
+                remaining.len() == recovered || remaining.len() + 1 == recovered,
+                "cut to {len}"
+            );
+            recovered = remaining.len();
             // What follows is found again.
-            let next = entry(9, left.len() as u64);
+            let next = entry(9, remaining.len() as u64);
             append(&mut store, [next.clone()]).await;
-            let mut store = LogStore::open(world.clone(), &folder).expect("opens");
+            let mut store = LogStore::open(world.clone(), &dir).expect("opens");
             assert_eq!(entries(&mut store).await.last(), Some(&next));
         }
-        assert_eq!(found, 0);
+        assert_eq!(recovered, 0);
     });
 }
 
 #[test]
-fn a_damaged_entry_is_cut_with_its_write_and_refused_before_a_later_one() {
-    run(async |world, folder| {
-        drop(written(&world, &folder).await);
-        let path = folder.join("quorum.log");
-        let whole = world.disk.read(&path).expect("reads");
-        let mut store = LogStore::open(world.clone(), &folder).expect("opens");
+fn corrupt_entry_is_truncated_in_the_last_write_and_rejected_before_it() {
+    run(async |world, dir| {
+        drop(populated_store(&world, &dir).await);
+        let path = dir.join("quorum.log");
+        let original = world.disk.read(&path).expect("reads");
+        let mut store = LogStore::open(world.clone(), &dir).expect("opens");
         store.truncate_after(Some(log_id(1, 1))).await.expect("cuts");
         let first_write = world.disk.read(&path).expect("reads").len();
-        for at in 12..whole.len() {
-            let mut bytes = whole.clone();
+        for at in 12..original.len() {
+            let mut bytes = original.clone();
             bytes[at] ^= 0x10;
             replace(&world.disk, &path, &bytes);
-            match LogStore::open(world.clone(), &folder) {
+            match LogStore::open(world.clone(), &dir) {
                 // One power loss can tear one write: the second, of which all is gone that follows.
                 Ok(mut store) => {
                     assert!(at >= first_write, "byte {at}");
-                    let left = entries(&mut store).await;
-                    assert!((2..5).contains(&left.len()), "byte {at}");
-                    assert_eq!(left, all()[..left.len()], "byte {at}");
+                    let remaining = entries(&mut store).await;
+                    assert!((2..5).contains(&remaining.len()), "byte {at}");
+                    assert_eq!(remaining, all_entries()[..remaining.len()], "byte {at}");
                 }
-                Err(StoreError::DamagedEntry { .. } | StoreError::Damaged { .. }) => {
+                Err(StoreError::CorruptEntry { .. } | StoreError::ChecksumMismatch { .. }) => {
                     assert!(at < first_write, "byte {at}");
                     assert_eq!(world.disk.read(&path).expect("reads"), bytes, "nothing is changed");
                 }
@@ -177,9 +180,9 @@ fn a_damaged_entry_is_cut_with_its_write_and_refused_before_a_later_one() {
 }
 
 #[test]
-fn what_was_written_before_an_earlier_write_was_synced_may_outlive_it() {
-    run(async |world, folder| {
-        let mut store = LogStore::open(world.clone(), &folder).expect("opens");
+fn torn_entry_is_truncated_even_if_later_entries_of_its_sync_survive() {
+    run(async |world, dir| {
+        let mut store = LogStore::open(world.clone(), &dir).expect("opens");
         append(&mut store, [entry(1, 0)]).await;
         // Nobody waits in between: both are synced together, and a power loss may tear the first alone.
         for index in 1..3 {
@@ -188,45 +191,45 @@ fn what_was_written_before_an_earlier_write_was_synced_may_outlive_it() {
         append(&mut store, [entry(1, 3)]).await;
         append(&mut store, [entry(1, 4)]).await;
         store.truncate_after(Some(log_id(1, 3))).await.expect("cuts");
-        let path = folder.join("quorum.log");
+        let path = dir.join("quorum.log");
         let mut bytes = world.disk.read(&path).expect("reads");
         let entry_bytes = (bytes.len() - 41) / 4;
         bytes[41 + entry_bytes + 30] ^= 0x10;
         replace(&world.disk, &path, &bytes);
-        let mut store = LogStore::open(world, &folder).expect("opens");
+        let mut store = LogStore::open(world, &dir).expect("opens");
         assert_eq!(entries(&mut store).await, [entry(1, 0)]);
     });
 }
 
 #[test]
-fn what_a_killed_process_left_is_stored_once_it_is_found() {
+fn unsynced_entries_of_a_killed_process_are_synced_on_open() {
     let path = Path::new("/quorum");
     for seed in 0..20 {
         let simulation = Simulation::new(SimulationOptions::new(seed));
-        let found = Rc::new(Cell::new(None));
+        let recovered = Rc::new(Cell::new(None));
         simulation.run(async {
             let host = simulation.add_host("voter");
             simulation.start(host, |world| {
                 Box::pin(async move {
                     drop(LogStore::open(world.clone(), path).expect("opens"));
                     let other = Path::new("/other");
-                    drop(written(&world, other).await);
-                    let whole = world.disk.read(&other.join("quorum.log")).expect("reads");
+                    drop(populated_store(&world, other).await);
+                    let original = world.disk.read(&other.join("quorum.log")).expect("reads");
                     // It comes no further than to write that.
                     let file = world.disk.open(&path.join("quorum.log"), OpenMode::Write);
-                    let written = file.expect("opens").write_all_at(&[IoSlice::new(&whole)], 0);
-                    written.expect("writes");
+                    let result = file.expect("opens").write_all_at(&[IoSlice::new(&original)], 0);
+                    result.expect("writes");
                     std::future::pending::<()>().await;
                 })
             });
             simulation.sleep(Duration::from_secs(1)).await;
             simulation.kill(host);
             for _ in 0..2 {
-                let found = Rc::clone(&found);
+                let recovered = Rc::clone(&recovered);
                 simulation.start(host, |world| {
                     Box::pin(async move {
                         let mut store = LogStore::open(world, path).expect("opens");
-                        found.set(Some(entries(&mut store).await.len()));
+                        recovered.set(Some(entries(&mut store).await.len()));
                         std::future::pending::<()>().await;
                     })
                 });
@@ -234,40 +237,40 @@ fn what_a_killed_process_left_is_stored_once_it_is_found() {
                 simulation.power_loss(host);
             }
         });
-        assert_eq!(found.get(), Some(5), "seed {seed}");
+        assert_eq!(recovered.get(), Some(5), "seed {seed}");
     }
 }
 
 #[test]
-fn a_damaged_vote_is_refused() {
-    run(async |world, folder| {
-        let mut store = written(&world, &folder).await;
+fn corrupt_vote_is_rejected() {
+    run(async |world, dir| {
+        let mut store = populated_store(&world, &dir).await;
         store.save_vote(&Vote::new(7, 3)).await.expect("saves");
-        let path = folder.join("quorum.vote");
-        let whole = world.disk.read(&path).expect("reads");
-        for at in 0..whole.len() {
-            let mut bytes = whole.clone();
+        let path = dir.join("quorum.vote");
+        let original = world.disk.read(&path).expect("reads");
+        for at in 0..original.len() {
+            let mut bytes = original.clone();
             bytes[at] ^= 0x10;
             replace(&world.disk, &path, &bytes);
-            assert!(LogStore::open(world.clone(), &folder).is_err(), "byte {at}");
+            assert!(LogStore::open(world.clone(), &dir).is_err(), "byte {at}");
         }
         let file = world.disk.open(&path, OpenMode::Write).expect("opens");
         file.set_len(0).expect("cuts");
-        assert!(LogStore::open(world, &folder).is_err());
+        assert!(LogStore::open(world, &dir).is_err());
     });
 }
 
 #[test]
-fn on_a_full_disk_entries_and_votes_are_stored_all_the_same() {
+fn entries_and_votes_are_stored_on_a_full_disk() {
     let path = Path::new("/quorum");
     let simulation = Simulation::new(SimulationOptions::new(1));
-    let found = Rc::new(Cell::new((0, 0)));
+    let recovered = Rc::new(Cell::new((0, 0)));
     simulation.run(async {
         let host = simulation.add_host("voter");
         let disk = simulation.disk(host);
         simulation.start(host, |world| {
             Box::pin(async move {
-                let mut store = written(&world, path).await;
+                let mut store = populated_store(&world, path).await;
                 // The second has blocks of its own, the third takes those of the first.
                 for term in 1..3 {
                     store.save_vote(&Vote::new(term, 3)).await.expect("saves");
@@ -283,15 +286,15 @@ fn on_a_full_disk_entries_and_votes_are_stored_all_the_same() {
         });
         simulation.sleep(Duration::from_secs(60)).await;
         simulation.power_loss(host);
-        let find = Rc::clone(&found);
+        let result = Rc::clone(&recovered);
         simulation.start(host, |world| {
             Box::pin(async move {
                 let mut store = LogStore::open(world, path).expect("opens");
                 let term = store.vote().map_or(0, |vote| vote.leader_id.term);
-                find.set((term, entries(&mut store).await.len()));
+                result.set((term, entries(&mut store).await.len()));
             })
         });
         simulation.sleep(Duration::from_secs(1)).await;
     });
-    assert_eq!(found.get(), (99, 100));
+    assert_eq!(recovered.get(), (99, 100));
 }

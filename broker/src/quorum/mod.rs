@@ -24,15 +24,15 @@
 //! | `leadership` | who the active controller is |
 
 mod codec;
+mod disk_writer;
 mod format;
 mod formation;
-mod history;
 mod leadership;
+mod lineage;
 mod log_store;
 mod observer;
 mod proposal;
 mod recover;
-mod room;
 mod runtime;
 mod serve;
 mod state_machine;
@@ -66,15 +66,15 @@ use crate::lifecycle::NotReadyReason;
 use crate::metadata::{CommitError, Publisher};
 use crate::peer::PeerConnector;
 
-use self::history::Histories;
+use self::lineage::LineageStore;
 use self::log_store::LogStore;
 use self::proposal::{Outcome, Proposal, Runtime, Types};
 use self::state_machine::StateMachine;
-use self::transport::{Way, id_of, node_of, time_to_carry};
+use self::transport::{RaftNetwork, broker_id_of, raft_id, transfer_time};
 
 pub(crate) use self::format::StoreError;
 pub(crate) use self::leadership::{Leadership, Progress, VoterProgress};
-pub use self::recover::{Found, RecoverError, Recovery};
+pub use self::recover::{RecoverError, Recovery, RecoveryInfo};
 pub(crate) use self::serve::QuorumRef;
 pub(crate) use self::transport::Identity;
 pub(crate) use self::voters::{VoterChange, VoterError};
@@ -83,26 +83,26 @@ pub(crate) use self::voters::{VoterChange, VoterError};
 const HEARTBEAT_MS: u64 = 100;
 /// After a voter has heard of a leader it elects no other for the longer of these two (the lease), then
 /// waits a time between them before it stands for election itself: 600 to 800 ms in all.
-const ELECTION_MS: std::ops::Range<u64> = 200..400;
+const ELECTION_TIMEOUT_MS: std::ops::Range<u64> = 200..400;
 /// When the leader of an earlier connection is tried again: soon, it may just have been restarted.
 const BACKOFF: &str = "50ms 100ms 200ms ...400ms";
 /// How often it is looked at whether a snapshot is due, in entries.
-const SNAPSHOT_CHECK: u64 = 64;
+const SNAPSHOT_CHECK_ENTRIES: u64 = 64;
 /// Entries that are kept behind a snapshot, for voters that are a little behind.
-const KEPT_ENTRIES: u64 = 256;
+const RETAINED_ENTRIES: u64 = 256;
 /// How long a proposal may take, and more the larger it is, before its asker is told that nobody knows what becomes
 /// of it.
-const PROPOSAL_TIME_MAX: Duration = Duration::from_secs(5);
+const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
 /// Pause before a proposal is tried again for which the leader's lease was too old.
-const LEASE_PAUSE: Duration = Duration::from_millis(20);
+const LEASE_RETRY_BACKOFF: Duration = Duration::from_millis(20);
 /// A leader that was not heard of for so long, or whom no majority has answered, is not one any more, as far as this node knows: by then
 /// another one is elected, if there is a majority.
-const SILENCE_MAX: Duration = Duration::from_secs(1);
+const LEADER_CONTACT_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a graceful stop waits for another leader. It sends no heartbeats meanwhile: by then the others have elected one
 /// themselves, if they can.
-const HANDOVER_TIME_MAX: Duration = Duration::from_secs(1);
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(1);
 /// When it names its successor again: the message may be lost, or its connection take longer than openraft waits.
-const HANDOVER_PAUSE: Duration = Duration::from_millis(100);
+const TRANSFER_RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Why there is no quorum.
 #[derive(Debug, thiserror::Error)]
@@ -128,19 +128,19 @@ struct Core {
     identity: Identity,
     /// The initial voters and where they are, as this node's settings say.
     voters: Rc<BTreeMap<u64, (String, u16)>>,
-    way: Way,
+    network: RaftNetwork,
     log: LogStore,
     raft: Raft<Types, StateMachine>,
     publisher: Publisher,
-    histories: Rc<Histories>,
+    lineage_store: Rc<LineageStore>,
     /// What people are told when the quorum is lost.
     not_ready: NotReadyReason,
     /// When a leader spoke to this node.
-    heard: Rc<Cell<Option<Duration>>>,
+    last_leader_contact: Rc<Cell<Option<Duration>>>,
     /// Who leads, as others say, while none does.
-    observed: Rc<Cell<Option<BrokerId>>>,
+    observed_leader: Rc<Cell<Option<BrokerId>>>,
     /// Who leads may be known anew.
-    stirred: Rc<Notify>,
+    leadership_changed: Rc<Notify>,
 }
 
 impl Core {
@@ -151,50 +151,50 @@ impl Core {
     }
 
     /// Whether this node leads and a majority answers it, or a leader spoke to it lately.
-    fn hears_leader(&self) -> bool {
+    fn has_leader_contact(&self) -> bool {
         let now = self.world.clock.tick();
-        leadership::is_answered(self, SILENCE_MAX)
-            || self.heard.get().is_some_and(|at| now < at + SILENCE_MAX)
+        leadership::is_acked_within(self, LEADER_CONTACT_TIMEOUT)
+            || self.last_leader_contact.get().is_some_and(|at| now < at + LEADER_CONTACT_TIMEOUT)
     }
 
     /// A leader has spoken.
-    fn heard(&self) {
-        let was_silent = !self.hears_leader();
-        self.heard.set(Some(self.world.clock.tick()));
-        if was_silent {
-            self.stirred.notify_one();
+    fn last_leader_contact(&self) {
+        let had_no_contact = !self.has_leader_contact();
+        self.last_leader_contact.set(Some(self.world.clock.tick()));
+        if had_no_contact {
+            self.leadership_changed.notify_one();
         }
     }
 
     /// Others say who leads.
-    fn observed(&self, leader: Option<BrokerId>) {
-        if self.observed.replace(leader) != leader {
-            self.stirred.notify_one();
+    fn observed_leader(&self, leader: Option<BrokerId>) {
+        if self.observed_leader.replace(leader) != leader {
+            self.leadership_changed.notify_one();
         }
     }
 
     /// Who leads, as far as this node knows.
     fn leader(&self) -> Option<u64> {
-        if self.hears_leader() {
+        if self.has_leader_contact() {
             self.raft.metrics().borrow_watched().current_leader
         } else {
-            self.observed.get().map(id_of)
+            self.observed_leader.get().map(raft_id)
         }
     }
 
     /// Where a node is reached: as it has registered, or as the settings say.
     fn address_of(&self, id: u64) -> Option<(String, u16)> {
-        let state = self.publisher.newest();
-        let registered = state.image.broker(node_of(id));
+        let state = self.publisher.latest();
+        let registered = state.image.broker(broker_id_of(id));
         let registered = registered.and_then(|broker| broker.listeners.first());
         let registered = registered.map(|listener| (listener.host.clone(), listener.port));
         registered.or_else(|| self.voters.get(&id).cloned())
     }
 
     /// Leaves a snapshot to an older build whenever the level of the records was lowered.
-    async fn leave_snapshots(self, lowered: Rc<Notify>) {
+    async fn snapshot_on_downgrade(self, downgraded: Rc<Notify>) {
         loop {
-            lowered.notified().await;
+            downgraded.notified().await;
             if self.raft.trigger().snapshot().await.is_err() {
                 return;
             }
@@ -209,11 +209,12 @@ impl Core {
 
 /// The initial voters: those of the settings, or this node alone.
 fn voters(broker: &BrokerConfig, node: BrokerId) -> BTreeMap<u64, (String, u16)> {
-    let all = broker.controller_quorum_voters.iter();
-    let mut voters: BTreeMap<u64, (String, u16)> =
-        all.map(|one| (id_of(BrokerId(one.id)), (one.host.clone(), one.port))).collect();
+    let configured = broker.controller_quorum_voters.iter();
+    let mut voters: BTreeMap<u64, (String, u16)> = configured
+        .map(|voter| (raft_id(BrokerId(voter.id)), (voter.host.clone(), voter.port)))
+        .collect();
     if voters.is_empty() {
-        voters.insert(id_of(node), (String::new(), 0));
+        voters.insert(raft_id(node), (String::new(), 0));
     }
     voters
 }
@@ -222,14 +223,14 @@ fn config(cluster_id: &str) -> Config {
     Config {
         cluster_name: cluster_id.to_owned(),
         heartbeat_interval: HEARTBEAT_MS,
-        election_timeout_min: ELECTION_MS.start,
-        election_timeout_max: ELECTION_MS.end,
+        election_timeout_min: ELECTION_TIMEOUT_MS.start,
+        election_timeout_max: ELECTION_TIMEOUT_MS.end,
         enable_pre_vote: Some(true),
         // A majority may have an entry that the leader itself had yet to sync. If it lost that one and
         // went on in its old term, another entry would get the same id.
         enable_leader_restore: Some(false),
-        snapshot_policy: SnapshotPolicy::LogsSinceLast(SNAPSHOT_CHECK),
-        max_in_snapshot_log_to_keep: KEPT_ENTRIES,
+        snapshot_policy: SnapshotPolicy::LogsSinceLast(SNAPSHOT_CHECK_ENTRIES),
+        max_in_snapshot_log_to_keep: RETAINED_ENTRIES,
         backoff: BACKOFF.to_owned(),
         ..Config::default()
     }
@@ -242,70 +243,70 @@ impl Quorum {
         world: World,
         peers: PeerConnector,
         identity: Identity,
-        folder: &Path,
+        dir: &Path,
         publisher: Publisher,
         not_ready: NotReadyReason,
     ) -> Result<(Self, QuorumRef), OpenQuorumError> {
-        let seed = world.dice.next_u64("quorum");
-        let opened = Self::open_seeded(world, peers, identity, folder, publisher, not_ready);
-        Box::pin(Runtime::scope(seed, opened)).await
+        let seed = world.rng.next_u64("quorum");
+        let opening = Self::open_seeded(world, peers, identity, dir, publisher, not_ready);
+        Box::pin(Runtime::scope(seed, opening)).await
     }
 
     async fn open_seeded(
         world: World,
         peers: PeerConnector,
         identity: Identity,
-        folder: &Path,
+        dir: &Path,
         publisher: Publisher,
         not_ready: NotReadyReason,
     ) -> Result<(Self, QuorumRef), OpenQuorumError> {
-        history::prepare(&*world.disk, folder)?;
-        let histories = Rc::new(Histories::open(world.clone(), folder)?);
+        lineage::prepare(&*world.disk, dir)?;
+        let lineage_store = Rc::new(LineageStore::open(world.clone(), dir)?);
         let (node, id) = (identity.node, identity.id());
-        let voters = Rc::new(voters(&publisher.newest().settings.broker, node));
+        let voters = Rc::new(voters(&publisher.latest().settings.broker, node));
         let is_voter = voters.contains_key(&id);
-        let log = LogStore::open(world.clone(), folder)?;
+        let log = LogStore::open(world.clone(), dir)?;
         let state_machine =
-            StateMachine::new(world.clone(), folder, node, publisher.clone(), log.patient());
-        let lowered = state_machine.lowered();
-        let way = Way::new(
+            StateMachine::new(world.clone(), dir, node, publisher.clone(), log.writer());
+        let downgraded = state_machine.downgraded();
+        let network = RaftNetwork::new(
             world.clone(),
             peers.clone(),
             identity.clone(),
             (*voters).clone(),
-            Rc::clone(&histories),
+            Rc::clone(&lineage_store),
         );
         let config = config(&identity.cluster_id).validate();
         let config = Arc::new(config.map_err(|error| OpenQuorumError::Raft(error.to_string()))?);
-        let raft = Raft::new(id, config, way.clone(), log.clone(), state_machine).await;
+        let raft = Raft::new(id, config, network.clone(), log.clone(), state_machine).await;
         let raft = raft.map_err(|error| OpenQuorumError::Raft(error.to_string()))?;
         let core = Core {
             world,
             peers,
             identity,
             voters,
-            way,
+            network,
             log,
             raft,
             publisher,
-            histories,
+            lineage_store,
             not_ready,
-            heard: Rc::default(),
-            observed: Rc::default(),
-            stirred: Rc::default(),
+            last_leader_contact: Rc::default(),
+            observed_leader: Rc::default(),
+            leadership_changed: Rc::default(),
         };
         let leaderships = leadership::watch(&core);
         if is_voter {
             Core::spawn(formation::form(core.clone()));
-            Core::spawn(voters::enlist(core.clone()));
+            Core::spawn(voters::join_as_voter(core.clone()));
         }
         // Others may be given a vote, and lead.
         Core::spawn(voters::complete_changes(core.clone()));
-        Core::spawn(history::watch(core.clone()));
+        Core::spawn(lineage::watch(core.clone()));
         Core::spawn(observer::observe(core.clone()));
         let quorum = Self { core, leaderships };
         let quorum_ref = serve::start(quorum.clone());
-        Core::spawn(quorum.core.clone().leave_snapshots(lowered));
+        Core::spawn(quorum.core.clone().snapshot_on_downgrade(downgraded));
         Ok((quorum, quorum_ref))
     }
 
@@ -319,7 +320,7 @@ impl Quorum {
     }
 
     /// Whether this node may decide now, as far as it is known without waiting.
-    pub(crate) fn leads(&self) -> bool {
+    pub(crate) fn is_active_controller(&self) -> bool {
         self.leaderships.borrow().active_term().is_some() && leadership::has_lease(&self.core)
     }
 
@@ -327,15 +328,16 @@ impl Quorum {
     /// of it so lately that there can be no other leader.
     pub(crate) async fn confirm_leadership(&self) -> Result<(), CommitError> {
         let mut leaderships = self.leaderships();
-        let deadline = self.core.world.clock.tick() + Duration::from_millis(ELECTION_MS.end);
+        let deadline =
+            self.core.world.clock.tick() + Duration::from_millis(ELECTION_TIMEOUT_MS.end);
         loop {
             let leadership = leaderships.borrow_and_update().clone();
             if leadership.leader != Some(self.node()) {
                 return Err(CommitError::NotController { leader: leadership.leader });
             }
             if leadership.active_term().is_some() {
-                let nobody = Err(CommitError::NotController { leader: None });
-                return if leadership::has_lease(&self.core) { Ok(()) } else { nobody };
+                let no_leader = Err(CommitError::NotController { leader: None });
+                return if leadership::has_lease(&self.core) { Ok(()) } else { no_leader };
             }
             tokio::select! {
                 biased;
@@ -348,26 +350,30 @@ impl Quorum {
     }
 
     /// Has a majority agree on a decision that was made on version `decided_on` of the state.
-    pub(crate) async fn propose(&self, decided_on: u64, records: Bytes) -> Result<(), CommitError> {
+    pub(crate) async fn propose(
+        &self,
+        base_version: u64,
+        records: Bytes,
+    ) -> Result<(), CommitError> {
         // Given up sooner, it would be proposed again behind itself.
-        let time = PROPOSAL_TIME_MAX + time_to_carry(records.len());
-        let proposed = tokio::select! {
+        let timeout = PROPOSAL_TIMEOUT + transfer_time(records.len());
+        let result = tokio::select! {
             biased;
-            proposed = self.write(Proposal { decided_on, records }) => proposed,
-            () = self.core.world.clock.sleep(time) => {
+            result = self.write(Proposal { base_version, records }) => result,
+            () = self.core.world.clock.sleep(timeout) => {
                 return Err(CommitError::NotController { leader: None });
             }
         };
-        let led_by = |elsewhere: ForwardToLeader<Types>| CommitError::NotController {
-            leader: elsewhere.leader_id.map(node_of).filter(|leader| *leader != self.node()),
+        let not_controller = |forward: ForwardToLeader<Types>| CommitError::NotController {
+            leader: forward.leader_id.map(broker_id_of).filter(|leader| *leader != self.node()),
         };
-        match proposed {
-            Ok(written) if written.data == Outcome::Applied => Ok(()),
+        match result {
+            Ok(response) if response.data == Outcome::Applied => Ok(()),
             Ok(_) => Err(CommitError::NotController { leader: self.leaderships.borrow().leader }),
             Err(RaftError::APIError(
-                ClientWriteError::ForwardToLeader(elsewhere)
-                | ClientWriteError::LogEntryDiscarded(elsewhere),
-            )) => Err(led_by(elsewhere)),
+                ClientWriteError::ForwardToLeader(forward)
+                | ClientWriteError::LogEntryDiscarded(forward),
+            )) => Err(not_controller(forward)),
             Err(error) => Err(CommitError::Log(error.to_string())),
         }
     }
@@ -379,40 +385,40 @@ impl Quorum {
         proposal: Proposal,
     ) -> Result<ClientWriteResponse<Types>, RaftError<Types, ClientWriteError<Types>>> {
         let clock = &self.core.world.clock;
-        let deadline = clock.tick() + Duration::from_millis(ELECTION_MS.end);
+        let deadline = clock.tick() + Duration::from_millis(ELECTION_TIMEOUT_MS.end);
         loop {
             match self.core.raft.client_write(proposal.clone()).await {
-                Err(RaftError::APIError(ClientWriteError::ForwardToLeader(why)))
-                    if why.reason == ForwardReason::LeaseExpired && clock.tick() < deadline =>
+                Err(RaftError::APIError(ClientWriteError::ForwardToLeader(forward)))
+                    if forward.reason == ForwardReason::LeaseExpired && clock.tick() < deadline =>
                 {
-                    clock.sleep(LEASE_PAUSE).await;
+                    clock.sleep(LEASE_RETRY_BACKOFF).await;
                 }
-                written => return written,
+                result => return result,
             }
         }
     }
 
     /// Hands leadership over, if it is here and there is anybody to take it.
-    async fn hand_over(&self) {
-        let Some(heir) = leadership::heir(&self.core) else { return };
-        tracing::info!(to = heir, "transferring quorum leadership");
+    async fn transfer_leadership(&self) {
+        let Some(successor) = leadership::successor(&self.core) else { return };
+        tracing::info!(to = successor, "transferring quorum leadership");
         let (mut leaderships, clock) = (self.leaderships(), &self.core.world.clock);
-        let deadline = clock.tick() + HANDOVER_TIME_MAX;
-        let is_taken = |leader: Option<BrokerId>| leader.is_some_and(|id| id != self.node());
-        while !is_taken(leaderships.borrow_and_update().leader) && clock.tick() < deadline {
+        let deadline = clock.tick() + TRANSFER_TIMEOUT;
+        let is_transferred = |leader: Option<BrokerId>| leader.is_some_and(|id| id != self.node());
+        while !is_transferred(leaderships.borrow_and_update().leader) && clock.tick() < deadline {
             // Ignored once this node does not lead. A failed quorum has nothing to hand over.
-            let _ = self.core.raft.trigger().transfer_leader(heir).await;
+            let _ = self.core.raft.trigger().transfer_leader(successor).await;
             tokio::select! {
                 biased;
                 changed = leaderships.changed() => if changed.is_err() { return },
-                () = clock.sleep(HANDOVER_PAUSE) => {}
+                () = clock.sleep(TRANSFER_RETRY_INTERVAL) => {}
             }
         }
     }
 
     /// Takes part no more.
     async fn stop(&self) {
-        self.core.log.patient().close();
+        self.core.log.writer().close();
         if self.core.raft.shutdown().await.is_err() {
             tracing::error!("the quorum task panicked");
         }

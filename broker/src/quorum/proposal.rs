@@ -41,14 +41,14 @@ pub(crate) struct Voter {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Proposal {
     /// The version of the state that the controller saw.
-    pub(crate) decided_on: u64,
+    pub(crate) base_version: u64,
     /// What changes, encoded.
     pub(crate) records: Bytes,
 }
 
 impl fmt::Display for Proposal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} bytes decided on version {}", self.records.len(), self.decided_on)
+        write!(f, "{} bytes decided on version {}", self.records.len(), self.base_version)
     }
 }
 
@@ -58,7 +58,7 @@ pub(crate) enum Outcome {
     /// The state has changed as decided.
     Applied,
     /// Nothing has changed: the decision was made on another state than the entry met.
-    Void,
+    Stale,
 }
 
 /// The id of an entry.

@@ -16,12 +16,12 @@ use openraft::EntryPayload;
 use wire::Uuid;
 use world::{Disk, OpenMode, World};
 
-use super::codec::Code;
-use super::format::{Kind, StoreError, log_head, salvage, scan, seal, unseal};
-use super::history::{self, History};
+use super::codec::Codec;
+use super::format::{FileKind, StoreError, log_header, salvage, scan, seal, unseal};
+use super::lineage::{self, Lineage};
 use super::proposal::{Entry, LogId, Membership, StoredMembership, Vote, Voter};
 use super::state_machine::Meta;
-use super::transport::{id_of, node_of};
+use super::transport::{broker_id_of, raft_id};
 use crate::data_dir::{DataDir, DataDirError};
 use crate::metadata::{RecordsError, State, decode_records};
 
@@ -39,7 +39,7 @@ pub enum RecoverError {
         "{0} holds no metadata: its broker was not a voter, or the disk is new; hint: recover on \
          the broker that reports the loss of a majority"
     )]
-    Nothing(PathBuf),
+    NoMetadata(PathBuf),
     /// They cannot be written.
     #[error("{path}: {source}; hint: run it again, nothing is lost")]
     Io {
@@ -64,7 +64,7 @@ impl From<RecordsError> for RecoverError {
 
 /// What a stopped broker knows of its cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Found {
+pub struct RecoveryInfo {
     /// The cluster's id.
     pub cluster_id: String,
     /// The broker.
@@ -84,7 +84,7 @@ pub struct Found {
     /// Partitions of the cluster.
     pub partitions: usize,
     /// Those of them that this broker does not have whole: without their own brokers nobody leads them.
-    pub not_whole_here: usize,
+    pub without_local_copy: usize,
     /// Whether the metadata log is corrupt or truncated, so that its latest changes are lost.
     pub is_log_damaged: bool,
 }
@@ -94,15 +94,15 @@ pub struct Recovery {
     world: World,
     data_dir: DataDir,
     node: BrokerId,
-    history: History,
+    lineage: Lineage,
     state: State,
     last: LogId,
     voter: Voter,
-    found: Found,
+    info: RecoveryInfo,
 }
 
 /// What the files of the quorum make, replayed.
-struct Replayed {
+struct ReplayResult {
     state: State,
     last: Option<LogId>,
     membership: Membership,
@@ -114,107 +114,109 @@ impl Recovery {
     /// # Errors
     /// When it is in use, damaged, or holds no metadata.
     pub fn open(world: &World, path: &Path) -> Result<Self, RecoverError> {
-        let (data_dir, node) = DataDir::existing(world, path)?;
-        let folder = data_dir.metadata();
+        let (data_dir, node) = DataDir::open_existing(world, path)?;
+        let dir = data_dir.metadata_dir();
         let disk = &*world.disk;
-        let history = history::read(disk, &folder)?;
-        let vote: Option<Vote> = match read(disk, &folder, Kind::Vote)? {
+        let lineage = lineage::read(disk, &dir)?;
+        let vote: Option<Vote> = match read(disk, &dir, FileKind::Vote)? {
             // A new history starts, so the term of the last entry can replace a corrupt vote.
-            Some((bytes, path)) => unseal(Kind::Vote, &bytes, &path).ok(),
+            Some((bytes, path)) => unseal(FileKind::Vote, &bytes, &path).ok(),
             None => None,
         };
-        let Replayed { state, last, membership } = replay(disk, &folder, node)?;
-        let Some(last) = last else { return Err(RecoverError::Nothing(folder)) };
-        let known = membership.get_node(&id_of(node)).cloned();
-        let voter = Voter { directory: data_dir.directory, ..known.unwrap_or_default() };
-        let changed_ms = changed_ms(disk, &folder).map_err(failed(&folder))?;
+        let ReplayResult { state, last, membership } = replay(disk, &dir, node)?;
+        let Some(last) = last else { return Err(RecoverError::NoMetadata(dir)) };
+        let known_voter = membership.get_node(&raft_id(node)).cloned();
+        let voter = Voter { directory: data_dir.directory, ..known_voter.unwrap_or_default() };
+        let changed_ms = changed_ms(disk, &dir).map_err(io_error(&dir))?;
         let partitions = || state.image.topics().flat_map(|topic| &topic.partitions);
-        let log = read(disk, &folder, Kind::Log)?;
-        let synced = super::synced::read(disk, &folder.join(Kind::Synced.name()));
-        let found = Found {
+        let log = read(disk, &dir, FileKind::Log)?;
+        let synced = super::synced::read(disk, &dir.join(FileKind::Synced.name()));
+        let info = RecoveryInfo {
             is_log_damaged: last.index + 1 < synced
                 || log.is_some_and(|(bytes, path)| scan(&bytes, &path).is_err()),
             cluster_id: data_dir.cluster_id.clone(),
             node: node.0,
-            version: state.version - history.first_version().min(state.version),
+            version: state.version - lineage.first_version().min(state.version),
             term: vote.map_or(0, |vote| vote.leader_id.term).max(last.leader_id.term),
             changed_ms,
-            recoveries: history.recoveries,
-            voters: membership.voter_ids().map(|id| node_of(id).0).collect(),
+            recoveries: lineage.recoveries,
+            voters: membership.voter_ids().map(|id| broker_id_of(id).0).collect(),
             brokers: state.image.brokers().map(|(id, broker)| (id.0, !broker.fenced)).collect(),
             partitions: partitions().count(),
-            not_whole_here: partitions()
+            without_local_copy: partitions()
                 .filter(|it| !it.isr.contains(&node) && !it.elr.contains(&node))
                 .count(),
         };
         let world = world.clone();
-        Ok(Self { world, data_dir, node, history, state, last, voter, found })
+        Ok(Self { world, data_dir, node, lineage, state, last, voter, info })
     }
 
     /// What was read.
-    pub fn found(&self) -> &Found {
-        &self.found
+    pub fn info(&self) -> &RecoveryInfo {
+        &self.info
     }
 
     /// Makes the broker the only voter of a new history. What was there before is kept beside it.
     ///
     /// # Errors
     /// When the disk fails; the broker does not start then, and it can be tried again.
-    pub fn carry_out(mut self) -> Result<(), RecoverError> {
-        let folder = self.data_dir.metadata();
+    pub fn execute(mut self) -> Result<(), RecoverError> {
+        let dir = self.data_dir.metadata_dir();
         let mut id = Uuid::ZERO;
-        self.world.dice.fill("recovery", &mut id.0);
-        let history = History { recoveries: self.history.recoveries + 1, id };
+        self.world.rng.fill("recovery", &mut id.0);
+        let lineage = Lineage { recoveries: self.lineage.recoveries + 1, id };
         let state = &self.state;
         let controller = state.controller();
-        let voters = self.found.voters.iter().map(|id| BrokerId(*id));
-        let gone: Vec<BrokerId> = voters.filter(|id| *id != self.node).collect();
-        let records = controller.recovered(&gone, id);
+        let voters = self.info.voters.iter().map(|id| BrokerId(*id));
+        let lost_voters: Vec<BrokerId> = voters.filter(|id| *id != self.node).collect();
+        let records = controller.quorum_recovery_records(&lost_voters, id);
         self.state.apply(&records, self.node);
-        assert!(self.state.version < history.first_version(), "the versions before are lower");
-        self.state.version = history.first_version();
-        self.write(&folder, history).map_err(failed(&folder))
+        assert!(self.state.version < lineage.first_version(), "the versions before are lower");
+        self.state.version = lineage.first_version();
+        self.write(&dir, lineage).map_err(io_error(&dir))
     }
 
-    fn write(&self, folder: &Path, history: History) -> io::Result<()> {
+    fn write(&self, dir: &Path, lineage: Lineage) -> io::Result<()> {
         let disk = &*self.world.disk;
-        history::mark_recovering(disk, folder, true)?;
-        for kind in Kind::ALL {
-            let path = folder.join(kind.name());
+        lineage::mark_recovering(disk, dir, true)?;
+        for kind in FileKind::ALL {
+            let path = dir.join(kind.name());
             if disk.exists(&path) {
-                let kept = format!("{}.before-recovery-{}", kind.name(), history.recoveries);
-                disk.write_atomic(&folder.join(kept), &disk.read(&path)?)?;
+                let backup = format!("{}.before-recovery-{}", kind.name(), lineage.recoveries);
+                disk.write_atomic(&dir.join(backup), &disk.read(&path)?)?;
             }
         }
-        let me = id_of(self.node);
-        let vote = Vote::new(self.found.term + 1, me);
-        let membership =
-            Membership::new(vec![BTreeSet::from([me])], BTreeMap::from([(me, self.voter.clone())]));
+        let local_id = raft_id(self.node);
+        let vote = Vote::new(self.info.term + 1, local_id);
+        let membership = Membership::new(
+            vec![BTreeSet::from([local_id])],
+            BTreeMap::from([(local_id, self.voter.clone())]),
+        );
         let membership = membership.expect("its one voter is a node of it");
         let last_membership = StoredMembership::new(Some(self.last), membership);
         let meta = Meta { last_log_id: Some(self.last), last_membership };
         let snapshot = (meta, self.state.to_snapshot()).to_bytes();
-        history::write(disk, folder, history)?;
-        let path = |kind: Kind| folder.join(kind.name());
-        disk.write_atomic(&path(Kind::Synced), &[])?;
-        disk.write_atomic(&path(Kind::Vote), &seal(Kind::Vote, &vote.to_bytes()))?;
-        disk.write_atomic(&path(Kind::Snapshot), &seal(Kind::Snapshot, &snapshot))?;
-        disk.write_atomic(&path(Kind::Log), &log_head(Some(self.last)))?;
-        history::mark_recovering(disk, folder, false)
+        lineage::write(disk, dir, lineage)?;
+        let path = |kind: FileKind| dir.join(kind.name());
+        disk.write_atomic(&path(FileKind::Synced), &[])?;
+        disk.write_atomic(&path(FileKind::Vote), &seal(FileKind::Vote, &vote.to_bytes()))?;
+        disk.write_atomic(&path(FileKind::Snapshot), &seal(FileKind::Snapshot, &snapshot))?;
+        disk.write_atomic(&path(FileKind::Log), &log_header(Some(self.last)))?;
+        lineage::mark_recovering(disk, dir, false)
     }
 }
 
-fn failed(path: &Path) -> impl FnOnce(io::Error) -> RecoverError {
+fn io_error(path: &Path) -> impl FnOnce(io::Error) -> RecoverError {
     let path = path.to_owned();
     move |source| RecoverError::Io { path, source }
 }
 
 fn read(
     disk: &dyn Disk,
-    folder: &Path,
-    kind: Kind,
+    dir: &Path,
+    kind: FileKind,
 ) -> Result<Option<(Bytes, PathBuf)>, StoreError> {
-    let path = folder.join(kind.name());
+    let path = dir.join(kind.name());
     if !disk.exists(&path) {
         return Ok(None);
     }
@@ -223,18 +225,18 @@ fn read(
 }
 
 /// Applies the snapshot and all entries behind it, also those that are not known to be committed.
-fn replay(disk: &dyn Disk, folder: &Path, node: BrokerId) -> Result<Replayed, RecoverError> {
+fn replay(disk: &dyn Disk, dir: &Path, node: BrokerId) -> Result<ReplayResult, RecoverError> {
     let settings = Settings::resolve(Properties::new()).expect("the defaults are good");
     let mut state = State::new(&settings);
     let mut last = None;
     let mut membership = Membership::default();
-    if let Some((bytes, path)) = read(disk, folder, Kind::Snapshot)? {
-        let (meta, snapshot): (Meta, Bytes) = unseal(Kind::Snapshot, &bytes, &path)?;
+    if let Some((bytes, path)) = read(disk, dir, FileKind::Snapshot)? {
+        let (meta, snapshot): (Meta, Bytes) = unseal(FileKind::Snapshot, &bytes, &path)?;
         state.restore(snapshot, node)?;
         last = meta.last_log_id;
         membership = meta.last_membership.membership().clone();
     }
-    let entries = match read(disk, folder, Kind::Log)? {
+    let entries = match read(disk, dir, FileKind::Log)? {
         Some((bytes, path)) => readable_entries(&bytes, &path, last)?,
         None => Vec::new(),
     };
@@ -242,21 +244,21 @@ fn replay(disk: &dyn Disk, folder: &Path, node: BrokerId) -> Result<Replayed, Re
         match payload {
             EntryPayload::Blank => {}
             // As in `state_machine.rs`: one that was decided on another state is void.
-            EntryPayload::Normal(proposal) if proposal.decided_on == state.version => {
+            EntryPayload::Normal(proposal) if proposal.base_version == state.version => {
                 state.apply(&decode_records(&proposal.records)?, node);
             }
             EntryPayload::Normal(_) => {}
-            EntryPayload::Membership(changed) => membership = changed,
+            EntryPayload::Membership(new_membership) => membership = new_membership,
         }
         last = Some(log_id);
     }
-    Ok(Replayed { state, last, membership })
+    Ok(ReplayResult { state, last, membership })
 }
 
-fn changed_ms(disk: &dyn Disk, folder: &Path) -> io::Result<i64> {
+fn changed_ms(disk: &dyn Disk, dir: &Path) -> io::Result<i64> {
     let mut newest = 0;
-    for kind in [Kind::Vote, Kind::Snapshot, Kind::Log] {
-        let path = folder.join(kind.name());
+    for kind in [FileKind::Vote, FileKind::Snapshot, FileKind::Log] {
+        let path = dir.join(kind.name());
         if disk.exists(&path) {
             newest = newest.max(disk.open(&path, OpenMode::Read)?.modified_ms()?);
         }

@@ -9,13 +9,13 @@ use openraft::raft::{
 use tokio::sync::{mpsc, oneshot};
 use wire::{ErrorCode, QuorumMessageRequest, QuorumMessageResponse, Str, Uuid};
 
-use super::codec::Code;
-use super::formation::{ANSWER_TIME_MAX, Hello, hello};
-use super::history::{History, Relation};
+use super::codec::Codec;
+use super::formation::{HELLO_TIMEOUT, Hello, hello};
 use super::leadership::{Progress, progress};
+use super::lineage::{Lineage, Relation};
 use super::proposal::{Types, Vote};
 use super::state_machine::{Meta, Snapshot};
-use super::transport::{AskError, Kind, OUTDATED, id_of};
+use super::transport::{MessageKind, PeerError, STALE_LINEAGE, raft_id};
 use super::voters::{self, VoterChange, VoterError};
 use super::{Core, Quorum};
 
@@ -23,7 +23,7 @@ enum Message {
     Peer(QuorumMessageRequest, oneshot::Sender<QuorumMessageResponse>),
     Progress(oneshot::Sender<Progress>),
     Change(VoterChange, oneshot::Sender<Result<(), VoterError>>),
-    HandOver(oneshot::Sender<()>),
+    TransferLeadership(oneshot::Sender<()>),
     Stop(oneshot::Sender<()>),
 }
 
@@ -36,42 +36,42 @@ pub(crate) struct QuorumRef {
 impl QuorumRef {
     /// Has this voter answer another one.
     pub(crate) async fn deliver(&self, request: QuorumMessageRequest) -> QuorumMessageResponse {
-        let (tell, told) = oneshot::channel();
+        let (reply_tx, reply_rx) = oneshot::channel();
         // One that has ended answers nobody.
-        let _ = self.messages.send(Message::Peer(request, tell));
-        let stopping = |_| refused(ErrorCode::BrokerNotAvailable, "the broker is stopping");
-        told.await.unwrap_or_else(stopping)
+        let _ = self.messages.send(Message::Peer(request, reply_tx));
+        let stopping = |_| error_response(ErrorCode::BrokerNotAvailable, "the broker is stopping");
+        reply_rx.await.unwrap_or_else(stopping)
     }
 
     /// How far the voters are; nobody knows once this one takes part no more.
     pub(crate) async fn progress(&self) -> Option<Progress> {
-        let (tell, told) = oneshot::channel();
-        let _ = self.messages.send(Message::Progress(tell));
-        told.await.ok()
+        let (reply_tx, reply_rx) = oneshot::channel();
+        let _ = self.messages.send(Message::Progress(reply_tx));
+        reply_rx.await.ok()
     }
 
     /// Changes who votes, if this node leads.
-    pub(crate) async fn change(&self, change: VoterChange) -> Result<(), VoterError> {
-        let (tell, told) = oneshot::channel();
-        let _ = self.messages.send(Message::Change(change, tell));
-        told.await.unwrap_or(Err(VoterError::NotController { leader: None }))
+    pub(crate) async fn change_voters(&self, change: VoterChange) -> Result<(), VoterError> {
+        let (reply_tx, reply_rx) = oneshot::channel();
+        let _ = self.messages.send(Message::Change(change, reply_tx));
+        reply_rx.await.unwrap_or(Err(VoterError::NotController { leader: None }))
     }
 
     /// Hands leadership over, if it is here and there is anybody to take it.
-    pub(crate) async fn hand_over(&self) {
-        self.have(Message::HandOver).await;
+    pub(crate) async fn transfer_leadership(&self) {
+        self.send_and_wait(Message::TransferLeadership).await;
     }
 
     /// Takes part no more.
     pub(crate) async fn stop(&self) {
-        self.have(Message::Stop).await;
+        self.send_and_wait(Message::Stop).await;
     }
 
-    async fn have(&self, message: fn(oneshot::Sender<()>) -> Message) {
-        let (tell, told) = oneshot::channel();
-        let _ = self.messages.send(message(tell));
+    async fn send_and_wait(&self, message: fn(oneshot::Sender<()>) -> Message) {
+        let (reply_tx, reply_rx) = oneshot::channel();
+        let _ = self.messages.send(message(reply_tx));
         // It may have ended already.
-        let _ = told.await;
+        let _ = reply_rx.await;
     }
 }
 
@@ -82,40 +82,40 @@ pub(super) fn start(quorum: Quorum) -> QuorumRef {
     Core::spawn(async move {
         while let Some(message) = inbox.recv().await {
             match message {
-                Message::Peer(request, tell) => {
+                Message::Peer(request, reply_tx) => {
                     let core = quorum.core.clone();
                     // Begun in the order of their arrival. Many answers wait until what was accepted is synced.
                     Core::spawn(async move {
                         // Who asked may have given up.
-                        let _ = tell.send(answer(&core, request).await);
+                        let _ = reply_tx.send(handle_request(&core, request).await);
                     });
                 }
-                Message::Progress(tell) => {
+                Message::Progress(reply_tx) => {
                     // Who asked may have given up.
-                    let _ = tell.send(progress(&quorum.core));
+                    let _ = reply_tx.send(progress(&quorum.core));
                 }
-                Message::Change(change, tell) => {
+                Message::Change(change, reply_tx) => {
                     let quorum = quorum.clone();
                     Core::spawn(async move {
                         if change.removes(quorum.node()) {
                             // Another one is to do it, and will be asked.
-                            quorum.hand_over().await;
+                            quorum.transfer_leadership().await;
                         }
                         // Who asked may have given up; the change goes on.
-                        let _ = tell.send(voters::change(&quorum.core, change).await);
+                        let _ = reply_tx.send(voters::change(&quorum.core, change).await);
                     });
                 }
-                Message::HandOver(tell) => {
+                Message::TransferLeadership(reply_tx) => {
                     let quorum = quorum.clone();
                     // Others are answered meanwhile: they are needed for it.
                     Core::spawn(async move {
-                        quorum.hand_over().await;
-                        let _ = tell.send(());
+                        quorum.transfer_leadership().await;
+                        let _ = reply_tx.send(());
                     });
                 }
-                Message::Stop(tell) => {
+                Message::Stop(reply_tx) => {
                     quorum.stop().await;
-                    let _ = tell.send(());
+                    let _ = reply_tx.send(());
                     return;
                 }
             }
@@ -124,83 +124,86 @@ pub(super) fn start(quorum: Quorum) -> QuorumRef {
     QuorumRef { messages }
 }
 
-fn refused(code: ErrorCode, why: &str) -> QuorumMessageResponse {
+fn error_response(code: ErrorCode, reason: &str) -> QuorumMessageResponse {
     QuorumMessageResponse {
         error_code: code.number(),
-        error_message: Some(Str::from(why)),
+        error_message: Some(Str::from(reason)),
         ..Default::default()
     }
 }
 
-async fn answer(core: &Core, request: QuorumMessageRequest) -> QuorumMessageResponse {
+async fn handle_request(core: &Core, request: QuorumMessageRequest) -> QuorumMessageResponse {
     let identity = &core.identity;
     if *request.cluster_id != *identity.cluster_id {
-        let why =
+        let reason =
             format!("cluster id mismatch: this node belongs to cluster {}", identity.cluster_id);
-        return refused(ErrorCode::InconsistentClusterId, &why);
+        return error_response(ErrorCode::InconsistentClusterId, &reason);
     }
-    let Some(kind) = Kind::from_number(request.kind) else {
-        return refused(ErrorCode::InvalidRequest, "unknown message type");
+    let Some(kind) = MessageKind::from_number(request.kind) else {
+        return error_response(ErrorCode::InvalidRequest, "unknown message type");
     };
-    if kind != Kind::Hello && request.to_directory != identity.directory {
-        let why = "the directory id does not match this node's disk";
-        return refused(ErrorCode::InvalidVoterKey, why);
+    if kind != MessageKind::Hello && request.to_directory != identity.directory {
+        let reason = "the directory id does not match this node's disk";
+        return error_response(ErrorCode::InvalidVoterKey, reason);
     }
-    if kind != Kind::Hello
-        && let Err(refusal) = agree_on_history(core, &request).await
+    if kind != MessageKind::Hello
+        && let Err(rejection) = check_lineage(core, &request).await
     {
-        return refusal;
+        return rejection;
     }
-    match reply(core, kind, request.body).await {
+    match dispatch(core, kind, request.body).await {
         Ok(body) => QuorumMessageResponse { body: body.into(), ..Default::default() },
-        Err(Unanswered::Malformed(error)) => refused(ErrorCode::InvalidRequest, &error.to_string()),
-        Err(Unanswered::Raft(why)) => refused(ErrorCode::UnknownServerError, &why),
+        Err(DispatchError::Malformed(error)) => {
+            error_response(ErrorCode::InvalidRequest, &error.to_string())
+        }
+        Err(DispatchError::Raft(reason)) => error_response(ErrorCode::UnknownServerError, &reason),
     }
 }
 
 /// Whether both are of one history; a node that has stored nothing takes on the other's.
-async fn agree_on_history(
+async fn check_lineage(
     core: &Core,
     request: &QuorumMessageRequest,
 ) -> Result<(), QuorumMessageResponse> {
     let (Ok(recoveries), true) = (u32::try_from(request.recoveries), request.from >= 0) else {
-        return Err(refused(
+        return Err(error_response(
             ErrorCode::InvalidRequest,
             "the node id and recovery count must not be negative",
         ));
     };
-    let theirs = History { recoveries, id: request.recovery };
-    let relation = core.histories.own().relation_of(theirs);
-    if relation == Relation::Newer && !is_said_by(core, BrokerId(request.from), theirs).await {
-        return Err(refused(
+    let remote = Lineage { recoveries, id: request.recovery };
+    let relation = core.lineage_store.current().relation_of(remote);
+    if relation == Relation::Newer && !confirm_lineage(core, BrokerId(request.from), remote).await {
+        return Err(error_response(
             ErrorCode::NotController,
             "the sender did not confirm the quorum recovery in the request",
         ));
     }
     // Another message may have made this node adopt that history while it waited for the confirmation.
-    match core.histories.own().relation_of(theirs) {
+    match core.lineage_store.current().relation_of(remote) {
         Relation::Same => Ok(()),
         Relation::Newer if core.log.is_empty() => {
-            let adopted = core.histories.adopt(theirs).await;
-            adopted.map_err(|error| refused(ErrorCode::KafkaStorageError, &error.to_string()))
+            let adopted = core.lineage_store.adopt(remote).await;
+            adopted
+                .map_err(|error| error_response(ErrorCode::KafkaStorageError, &error.to_string()))
         }
         Relation::Newer => {
-            core.histories.is_over_by(id_of(BrokerId(request.from)));
-            Err(refused(
+            core.lineage_store.mark_superseded(raft_id(BrokerId(request.from)));
+            Err(error_response(
                 ErrorCode::NotController,
                 "this node has not rejoined the recovered quorum yet",
             ))
         }
         Relation::Older => {
-            Err(refused(OUTDATED, "the sender's metadata predates a quorum recovery"))
+            Err(error_response(STALE_LINEAGE, "the sender's metadata predates a quorum recovery"))
         }
-        Relation::Rival => {
+        Relation::Conflicting => {
             tracing::error!(
                 node = request.from,
                 "the quorum was recovered independently on two nodes; hint: choose one to keep, \
                  and empty the data directory of the other"
             );
-            Err(refused(
+            Err(error_response(
                 ErrorCode::InconsistentClusterId,
                 "the sender belongs to a different quorum recovery",
             ))
@@ -210,57 +213,57 @@ async fn agree_on_history(
 
 /// Whether a node has data of a history: anybody may say so in its name, so it is asked itself, where this
 /// node knows it to be.
-async fn is_said_by(core: &Core, node: BrokerId, history: History) -> bool {
-    let id = id_of(node);
+async fn confirm_lineage(core: &Core, node: BrokerId, lineage: Lineage) -> bool {
+    let id = raft_id(node);
     let Some((host, port)) = core.address_of(id) else { return false };
-    let peer = core.way.to(id, Uuid::ZERO, &format!("{host}:{port}"));
-    let hello: Result<Hello, AskError> = peer.ask(Kind::Hello, &(), ANSWER_TIME_MAX).await;
-    hello.is_ok_and(|hello| !hello.is_empty && hello.history == history)
+    let peer = core.network.peer(id, Uuid::ZERO, &format!("{host}:{port}"));
+    let hello: Result<Hello, PeerError> = peer.call(MessageKind::Hello, &(), HELLO_TIMEOUT).await;
+    hello.is_ok_and(|hello| !hello.is_empty && hello.lineage == lineage)
 }
 
-enum Unanswered {
-    Malformed(super::codec::Malformed),
+enum DispatchError {
+    Malformed(super::codec::MalformedData),
     Raft(String),
 }
 
-impl From<super::codec::Malformed> for Unanswered {
-    fn from(error: super::codec::Malformed) -> Self {
+impl From<super::codec::MalformedData> for DispatchError {
+    fn from(error: super::codec::MalformedData) -> Self {
         Self::Malformed(error)
     }
 }
 
-async fn reply(core: &Core, kind: Kind, body: Bytes) -> Result<Vec<u8>, Unanswered> {
+async fn dispatch(core: &Core, kind: MessageKind, body: Bytes) -> Result<Vec<u8>, DispatchError> {
     let raft = &core.raft;
     Ok(match kind {
-        Kind::Hello => hello(core).to_bytes(),
-        Kind::PreVote => {
+        MessageKind::Hello => hello(core).to_bytes(),
+        MessageKind::PreVote => {
             let request = VoteRequest::<Types>::from_bytes(body)?;
-            raft.pre_vote(request).await.map_err(failed)?.to_bytes()
+            raft.pre_vote(request).await.map_err(raft_error)?.to_bytes()
         }
-        Kind::Vote => {
+        MessageKind::Vote => {
             let request = VoteRequest::<Types>::from_bytes(body)?;
-            raft.vote(request).await.map_err(failed)?.to_bytes()
+            raft.vote(request).await.map_err(raft_error)?.to_bytes()
         }
-        Kind::Append => {
+        MessageKind::Append => {
             let request = AppendEntriesRequest::<Types>::from_bytes(body)?;
             let response = append(core, request).await?;
             if !matches!(response, AppendEntriesResponse::HigherVote(_)) {
-                core.heard();
+                core.last_leader_contact();
             }
             response.to_bytes()
         }
-        Kind::Snapshot => {
+        MessageKind::Snapshot => {
             let (vote, (meta, snapshot)) = <(Vote, (Meta, Bytes))>::from_bytes(body)?;
             // What the buffer held beside it need not stay.
             let snapshot = Bytes::copy_from_slice(&snapshot);
             let installed = raft.install_full_snapshot(vote, Snapshot { meta, snapshot }).await;
-            let response: SnapshotResponse<Types> = installed.map_err(failed)?;
-            core.heard();
+            let response: SnapshotResponse<Types> = installed.map_err(raft_error)?;
+            core.last_leader_contact();
             response.to_bytes()
         }
-        Kind::TransferLeader => {
+        MessageKind::TransferLeader => {
             let request = TransferLeaderRequest::<Types>::from_bytes(body)?;
-            raft.handle_transfer_leader(request).await.map_err(failed)?.to_bytes()
+            raft.handle_transfer_leader(request).await.map_err(raft_error)?.to_bytes()
         }
     })
 }
@@ -270,24 +273,24 @@ async fn reply(core: &Core, kind: Kind, body: Bytes) -> Result<Vec<u8>, Unanswer
 async fn append(
     core: &Core,
     request: AppendEntriesRequest<Types>,
-) -> Result<AppendEntriesResponse<Types>, Unanswered> {
-    let (vote, before) = (request.vote, request.prev_log_id);
+) -> Result<AppendEntriesResponse<Types>, DispatchError> {
+    let (vote, previous) = (request.vote, request.prev_log_id);
     let is_heartbeat = request.entries.is_empty();
-    let obeys = async {
+    let is_current_leader = async {
         // Asked behind the heartbeat, which has renewed the leader's lease by then if this is its vote. What was promised
         // to another leader may not be on disk yet.
-        let promised = core.raft.with_raft_state(|state| *state.vote_ref()).await;
-        promised.is_ok_and(|promised| promised == vote)
+        let current_vote = core.raft.with_raft_state(|state| *state.vote_ref()).await;
+        current_vote.is_ok_and(|current_vote| current_vote == vote)
             && core.log.vote() == Some(vote)
-            && before.is_none_or(|before| core.log.holds(&before))
+            && previous.is_none_or(|previous| core.log.contains(&previous))
     };
     tokio::select! {
         biased;
-        response = core.raft.append_entries(request) => response.map_err(failed),
-        true = obeys, if is_heartbeat => Ok(AppendEntriesResponse::Success),
+        response = core.raft.append_entries(request) => response.map_err(raft_error),
+        true = is_current_leader, if is_heartbeat => Ok(AppendEntriesResponse::Success),
     }
 }
 
-fn failed(error: impl std::fmt::Display) -> Unanswered {
-    Unanswered::Raft(error.to_string())
+fn raft_error(error: impl std::fmt::Display) -> DispatchError {
+    DispatchError::Raft(error.to_string())
 }

@@ -18,10 +18,10 @@ use tokio::sync::Notify;
 use world::tasks::blocking;
 use world::{Disk, Pool, World};
 
-use super::codec::{Code, Malformed};
-use super::format::{Kind, StoreError, seal, unseal};
+use super::codec::{Codec, MalformedData};
+use super::disk_writer::DiskWriter;
+use super::format::{FileKind, StoreError, seal, unseal};
 use super::proposal::{LogId, Outcome, Proposal, StoredMembership, Types};
-use super::room::Patient;
 use crate::metadata::{Publisher, State, decode_records};
 
 pub(crate) type Meta = openraft::type_config::alias::SnapshotMetaOf<Types>;
@@ -32,55 +32,55 @@ pub(crate) struct StateMachine {
     node: BrokerId,
     publisher: Publisher,
     state: Arc<State>,
-    last: Option<LogId>,
+    last_applied: Option<LogId>,
     membership: StoredMembership,
     store: SnapshotStore,
     /// Bytes of records that were applied since the last snapshot.
-    bytes_since: Rc<Cell<u64>>,
+    bytes_since_snapshot: Rc<Cell<u64>>,
     /// How many of them make a snapshot due.
-    bytes_max: u64,
-    lowered: Rc<Notify>,
+    snapshot_threshold: u64,
+    downgraded: Rc<Notify>,
 }
 
 /// The one snapshot on disk.
 #[derive(Clone)]
 struct SnapshotStore {
     world: World,
-    patient: Patient,
+    writer: DiskWriter,
     path: PathBuf,
     /// Up to where it goes, as far as it was read or written; held by whoever writes one. A snapshot that is built here
     /// may be done only after a newer one came from the leader.
-    reaches: Arc<Mutex<Option<LogId>>>,
+    last_included: Arc<Mutex<Option<LogId>>>,
 }
 
-impl Code for (Meta, Bytes) {
+impl Codec for (Meta, Bytes) {
     fn write(&self, out: &mut Vec<u8>) {
         self.0.last_log_id.write(out);
         self.0.last_membership.write(out);
         self.1.write(out);
     }
 
-    fn read(from: &mut Bytes) -> Result<Self, Malformed> {
-        let meta = Meta { last_log_id: Code::read(from)?, last_membership: Code::read(from)? };
-        Ok((meta, Code::read(from)?))
+    fn read(from: &mut Bytes) -> Result<Self, MalformedData> {
+        let meta = Meta { last_log_id: Codec::read(from)?, last_membership: Codec::read(from)? };
+        Ok((meta, Codec::read(from)?))
     }
 }
 
 /// What a snapshot and the log behind it may take while the ones before them are still there.
-const ROOM_BYTES: u64 = 64 << 20;
+const SNAPSHOT_SPACE_BYTES: u64 = 64 << 20;
 
 impl SnapshotStore {
     async fn read(&self) -> Result<Option<Snapshot>, StoreError> {
         let (disk, path) = (Arc::clone(&self.world.disk), self.path.clone());
-        let reaches = Arc::clone(&self.reaches);
+        let last_included = Arc::clone(&self.last_included);
         let work = move || {
             // Held by who writes one, for as long as that takes: not to be waited for elsewhere than here.
-            let mut reaches = reaches.lock().expect("no panic while it is held");
+            let mut last_included = last_included.lock().expect("no panic while it is held");
             let read = disk.exists(&path).then(|| disk.read(&path)).transpose();
             let read = read.map_err(|source| StoreError::Io { path: path.clone(), source })?;
             let Some(bytes) = read else { return Ok(None) };
-            let (meta, snapshot): (Meta, Bytes) = unseal(Kind::Snapshot, &bytes.into(), &path)?;
-            *reaches = (*reaches).max(meta.last_log_id);
+            let (meta, snapshot): (Meta, Bytes) = unseal(FileKind::Snapshot, &bytes.into(), &path)?;
+            *last_included = (*last_included).max(meta.last_log_id);
             Ok(Some(Snapshot { meta, snapshot }))
         };
         blocking(&*self.world.tasks, Pool::Flush, work).await
@@ -88,32 +88,32 @@ impl SnapshotStore {
 
     /// Whether there is room for a snapshot, and for the log behind it. A snapshot can wait until there is; one
     /// that fails ends the node.
-    fn has_room(&self) -> bool {
-        let folder = self.path.parent().unwrap_or(&self.path);
-        let space = self.world.disk.space(folder);
-        space.is_ok_and(|space| space.available >= ROOM_BYTES.min(space.total / 10))
+    fn has_space(&self) -> bool {
+        let dir = self.path.parent().unwrap_or(&self.path);
+        let space = self.world.disk.space(dir);
+        space.is_ok_and(|space| space.available >= SNAPSHOT_SPACE_BYTES.min(space.total / 10))
     }
 
     /// Takes the place of the one before, unless that is newer; says whether it did.
     async fn replace(&self, meta: Meta, snapshot: Bytes) -> io::Result<bool> {
-        let (path, reaches) = (self.path.clone(), Arc::clone(&self.reaches));
-        let whole = (meta, snapshot);
+        let (path, last_included) = (self.path.clone(), Arc::clone(&self.last_included));
+        let contents = (meta, snapshot);
         let work = move |disk: &dyn Disk| {
-            let mut reaches = reaches.lock().expect("no panic while it is held");
-            let last = whole.0.last_log_id;
-            if *reaches > last {
+            let mut last_included = last_included.lock().expect("no panic while it is held");
+            let last_log_id = contents.0.last_log_id;
+            if *last_included > last_log_id {
                 return Ok(false);
             }
-            let bytes = seal(Kind::Snapshot, &whole.to_bytes());
+            let bytes = seal(FileKind::Snapshot, &contents.to_bytes());
             disk.write_atomic(&path, &bytes)?;
-            *reaches = last;
+            *last_included = last_log_id;
             Ok(true)
         };
-        self.patient.run(work).await
+        self.writer.run(work).await
     }
 }
 
-fn bad(error: impl std::fmt::Display) -> io::Error {
+fn invalid_data(error: impl std::fmt::Display) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, error.to_string())
 }
 
@@ -122,76 +122,77 @@ impl StateMachine {
     /// in `folder` and the entries behind it.
     pub(crate) fn new(
         world: World,
-        folder: &std::path::Path,
+        dir: &std::path::Path,
         node: BrokerId,
         publisher: Publisher,
-        patient: Patient,
+        writer: DiskWriter,
     ) -> Self {
-        let state = publisher.newest();
-        let bytes_max = state.settings.broker.metadata_log_max_record_bytes_between_snapshots;
+        let state = publisher.latest();
+        let snapshot_threshold =
+            state.settings.broker.metadata_log_max_record_bytes_between_snapshots;
         Self {
             node,
             publisher,
-            last: None,
+            last_applied: None,
             membership: StoredMembership::default(),
             store: SnapshotStore {
                 world,
-                patient,
-                path: folder.join(Kind::Snapshot.name()),
-                reaches: Arc::default(),
+                writer,
+                path: dir.join(FileKind::Snapshot.name()),
+                last_included: Arc::default(),
             },
-            bytes_since: Rc::default(),
-            bytes_max: bytes_max.unsigned_abs(),
-            lowered: Rc::default(),
+            bytes_since_snapshot: Rc::default(),
+            snapshot_threshold: snapshot_threshold.unsigned_abs(),
+            downgraded: Rc::default(),
             state,
         }
     }
 
     /// Told when the level of the records was lowered. The next start may be that of an older build, which cannot read
     /// what was decided before: a snapshot is due, in which none of that is left.
-    pub(crate) fn lowered(&self) -> Rc<Notify> {
-        Rc::clone(&self.lowered)
+    pub(crate) fn downgraded(&self) -> Rc<Notify> {
+        Rc::clone(&self.downgraded)
     }
 
     fn apply_one(&mut self, proposal: &Proposal) -> io::Result<Outcome> {
-        self.count(proposal.records.len() as u64);
-        if proposal.decided_on != self.state.version {
+        self.add_bytes(proposal.records.len() as u64);
+        if proposal.base_version != self.state.version {
             tracing::info!(
-                decided_on = proposal.decided_on,
+                decided_on = proposal.base_version,
                 version = self.state.version,
                 "discarded a metadata change that was based on outdated state"
             );
-            return Ok(Outcome::Void);
+            return Ok(Outcome::Stale);
         }
-        let records = decode_records(&proposal.records).map_err(bad)?;
+        let records = decode_records(&proposal.records).map_err(invalid_data)?;
         let level = self.state.image.metadata_version();
         Arc::make_mut(&mut self.state).apply(&records, self.node);
-        self.publisher.keep(self.state.version, &proposal.records);
+        self.publisher.retain_records(self.state.version, &proposal.records);
         if self.state.image.metadata_version() < level {
-            self.count(self.bytes_max);
-            self.lowered.notify_one();
+            self.add_bytes(self.snapshot_threshold);
+            self.downgraded.notify_one();
         }
         Ok(Outcome::Applied)
     }
 
-    fn count(&self, bytes: u64) {
-        self.bytes_since.set(self.bytes_since.get().saturating_add(bytes));
+    fn add_bytes(&self, bytes: u64) {
+        self.bytes_since_snapshot.set(self.bytes_since_snapshot.get().saturating_add(bytes));
     }
 }
 
 impl RaftStateMachine<Types> for StateMachine {
     type SnapshotData = Bytes;
-    type SnapshotBuilder = Builder;
+    type SnapshotBuilder = SnapshotBuilder;
 
     async fn applied_state(&mut self) -> io::Result<(Option<LogId>, StoredMembership)> {
-        Ok((self.last, self.membership.clone()))
+        Ok((self.last_applied, self.membership.clone()))
     }
 
     async fn apply<Entries>(&mut self, mut entries: Entries) -> io::Result<()>
     where
         Entries: Stream<Item = io::Result<EntryResponder<Types>>> + Unpin,
     {
-        let mut told = Vec::new();
+        let mut responses = Vec::new();
         while let Some((entry, responder)) = entries.try_next().await? {
             let outcome = match entry.payload {
                 EntryPayload::Blank => Outcome::Applied,
@@ -201,67 +202,70 @@ impl RaftStateMachine<Types> for StateMachine {
                     Outcome::Applied
                 }
             };
-            self.last = Some(entry.log_id);
-            told.extend(responder.map(|responder| (responder, outcome)));
+            self.last_applied = Some(entry.log_id);
+            responses.extend(responder.map(|responder| (responder, outcome)));
         }
         // Who is told that something was decided finds it in the state.
         self.publisher.publish(&self.state);
-        for (responder, outcome) in told {
+        for (responder, outcome) in responses {
             responder.send(outcome);
         }
         Ok(())
     }
 
-    async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<Builder> {
-        let is_due = force || (self.bytes_since.get() >= self.bytes_max && self.store.has_room());
-        is_due.then(|| Builder {
+    async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<SnapshotBuilder> {
+        let is_due = force
+            || (self.bytes_since_snapshot.get() >= self.snapshot_threshold
+                && self.store.has_space());
+        is_due.then(|| SnapshotBuilder {
             state: Arc::clone(&self.state),
-            meta: Meta { last_log_id: self.last, last_membership: self.membership.clone() },
+            meta: Meta { last_log_id: self.last_applied, last_membership: self.membership.clone() },
             store: self.store.clone(),
-            bytes: self.bytes_since.get(),
-            bytes_since: Rc::clone(&self.bytes_since),
+            bytes: self.bytes_since_snapshot.get(),
+            bytes_since_snapshot: Rc::clone(&self.bytes_since_snapshot),
         })
     }
 
-    async fn get_snapshot_builder(&mut self) -> Builder {
+    async fn get_snapshot_builder(&mut self) -> SnapshotBuilder {
         self.try_create_snapshot_builder(true).await.expect("it is forced")
     }
 
     async fn install_snapshot(&mut self, meta: &Meta, snapshot: Bytes) -> io::Result<()> {
-        let kept = self.store.read().await.map_err(bad)?;
-        if kept.is_none_or(|kept| kept.meta != *meta) {
+        let stored = self.store.read().await.map_err(invalid_data)?;
+        if stored.is_none_or(|stored| stored.meta != *meta) {
             self.store.replace(meta.clone(), snapshot.clone()).await?;
         }
-        Arc::make_mut(&mut self.state).restore(snapshot, self.node).map_err(bad)?;
-        self.last = meta.last_log_id;
+        Arc::make_mut(&mut self.state).restore(snapshot, self.node).map_err(invalid_data)?;
+        self.last_applied = meta.last_log_id;
         self.membership = meta.last_membership.clone();
-        self.bytes_since.set(0);
+        self.bytes_since_snapshot.set(0);
         self.publisher.publish(&self.state);
         Ok(())
     }
 
     async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {
-        self.store.read().await.map_err(bad)
+        self.store.read().await.map_err(invalid_data)
     }
 }
 
 /// Writes a state as a snapshot, while later entries are applied.
-pub(crate) struct Builder {
+pub(crate) struct SnapshotBuilder {
     state: Arc<State>,
     meta: Meta,
     store: SnapshotStore,
     /// Bytes of records that the snapshot makes dispensable.
     bytes: u64,
-    bytes_since: Rc<Cell<u64>>,
+    bytes_since_snapshot: Rc<Cell<u64>>,
 }
 
-impl RaftSnapshotBuilder<Types> for Builder {
+impl RaftSnapshotBuilder<Types> for SnapshotBuilder {
     type SnapshotData = Bytes;
 
     async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
         let snapshot = self.state.to_snapshot();
         if self.store.replace(self.meta.clone(), snapshot.clone()).await? {
-            self.bytes_since.set(self.bytes_since.get().saturating_sub(self.bytes));
+            self.bytes_since_snapshot
+                .set(self.bytes_since_snapshot.get().saturating_sub(self.bytes));
         }
         Ok(Snapshot { meta: self.meta.clone(), snapshot })
     }

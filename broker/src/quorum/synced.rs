@@ -8,18 +8,19 @@ use std::path::Path;
 
 use world::{Disk, File};
 
-use super::codec::Code;
-use super::format::{Kind, seal, unseal};
+use super::codec::Codec;
+use super::format::{FileKind, seal, unseal};
 
 /// The index below which all entries were synced; 0 if that is unknown.
 pub(super) fn read(disk: &dyn Disk, path: &Path) -> u64 {
     let bytes = disk.read(path).unwrap_or_default();
-    unseal(Kind::Synced, &bytes.into(), path).unwrap_or(0)
+    unseal(FileKind::Synced, &bytes.into(), path).unwrap_or(0)
 }
 
 /// Records that all entries below `next` are synced.
 pub(super) fn raise(file: &dyn File, next: u64) {
-    if let Err(error) = file.write_all_at(&[IoSlice::new(&seal(Kind::Synced, &next.to_bytes()))], 0)
+    if let Err(error) =
+        file.write_all_at(&[IoSlice::new(&seal(FileKind::Synced, &next.to_bytes()))], 0)
     {
         tracing::debug!(%error, "cannot record the synced end of the metadata log");
     }

@@ -25,28 +25,28 @@ use wire::{ErrorCode, QuorumMessageRequest, Str, Uuid};
 use world::World;
 use world::clock::LocalFuture;
 
-use super::codec::{Code, Malformed};
-use super::history::Histories;
+use super::codec::{Codec, MalformedData};
+use super::lineage::LineageStore;
 use super::proposal::{Types, Vote, Voter};
 use super::state_machine::Snapshot;
 use crate::peer::{PeerConnector, Purpose};
 
 /// How long a voter may take to store entries.
-const APPEND_TIME_MAX: Duration = Duration::from_secs(1);
+const APPEND_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a whole snapshot may take to a voter.
-const SNAPSHOT_TIME_MAX: Duration = Duration::from_secs(60);
+const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(60);
 /// Bytes per second that get to a voter at least. One decision may concern a hundred thousand partitions, and would
 /// never be there within a second over a busy link.
-const RATE_MIN: u32 = 256 << 10;
+const MIN_BYTES_PER_SECOND: u32 = 256 << 10;
 /// How long a connection is kept that owes an answer. Answers come in order, so a late one harms none that follow.
-const OWES_MAX: Duration = Duration::from_secs(1);
+const UNRESPONSIVE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The answer to whoever speaks for a history that is over.
-pub(super) const OUTDATED: ErrorCode = ErrorCode::StaleControllerEpoch;
+pub(super) const STALE_LINEAGE: ErrorCode = ErrorCode::StaleControllerEpoch;
 
 /// What a message is about; the number is the request's `Kind`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(super) enum MessageKind {
     /// Who are you, and do you have data? The only one that strangers are answered.
     Hello = 0,
     PreVote = 1,
@@ -56,7 +56,7 @@ pub(super) enum Kind {
     TransferLeader = 5,
 }
 
-impl Kind {
+impl MessageKind {
     pub(super) fn from_number(number: i8) -> Option<Self> {
         [Self::Hello, Self::PreVote, Self::Vote, Self::Append, Self::Snapshot, Self::TransferLeader]
             .into_iter()
@@ -75,47 +75,47 @@ pub(crate) struct Identity {
 impl Identity {
     /// The node's id as openraft has it.
     pub(super) fn id(&self) -> u64 {
-        id_of(self.node)
+        raft_id(self.node)
     }
 }
 
 /// A node's id as openraft has it.
-pub(super) fn id_of(node: BrokerId) -> u64 {
+pub(super) fn raft_id(node: BrokerId) -> u64 {
     u64::try_from(node.0).expect("node ids are not negative")
 }
 
 /// openraft's id as everybody else has it.
-pub(super) fn node_of(id: u64) -> BrokerId {
+pub(super) fn broker_id_of(id: u64) -> BrokerId {
     BrokerId(i32::try_from(id).expect("all ids were node ids"))
 }
 
 /// How much longer something may take, as so many bytes are on their way to a voter.
-pub(super) fn time_to_carry(bytes: usize) -> Duration {
-    Duration::from_secs(bytes as u64) / RATE_MIN
+pub(super) fn transfer_time(bytes: usize) -> Duration {
+    Duration::from_secs(bytes as u64) / MIN_BYTES_PER_SECOND
 }
 
 /// Why a peer's answer is of no use.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum AskError {
+pub(super) enum PeerError {
     #[error("node {0} has no address; hint: check controller.quorum.voters")]
     NoAddress(u64),
     #[error(transparent)]
     Client(#[from] client::Error),
     #[error("{0}")]
-    Unopened(Rc<client::Error>),
+    Connect(Rc<client::Error>),
     #[error("the request timed out")]
     TimedOut,
     #[error("refused: {0}")]
-    Refused(Str),
+    Rejected(Str),
     #[error("this node's metadata predates a quorum recovery")]
-    Outdated,
+    StaleLineage,
     #[error("invalid response: {0}")]
-    Malformed(#[from] Malformed),
+    Malformed(#[from] MalformedData),
 }
 
 /// What all peers of this node share.
 #[derive(Clone)]
-pub(super) struct Way(Rc<Transport>);
+pub(super) struct RaftNetwork(Rc<Transport>);
 
 struct Transport {
     world: World,
@@ -123,133 +123,137 @@ struct Transport {
     identity: Identity,
     /// Where voters are, as this node's settings say.
     addresses: BTreeMap<u64, (String, u16)>,
-    histories: Rc<Histories>,
+    lineage_store: Rc<LineageStore>,
 }
 
-impl Way {
+impl RaftNetwork {
     pub(super) fn new(
         world: World,
         peers: PeerConnector,
         identity: Identity,
         addresses: BTreeMap<u64, (String, u16)>,
-        histories: Rc<Histories>,
+        lineage_store: Rc<LineageStore>,
     ) -> Self {
-        Self(Rc::new(Transport { world, peers, identity, addresses, histories }))
+        Self(Rc::new(Transport { world, peers, identity, addresses, lineage_store }))
     }
 
     /// The way to node `target`, whose disk is `directory`; zero if that is to be found out. It is where
     /// the settings say, or at `address`.
-    pub(super) fn to(&self, target: u64, directory: Uuid, address: &str) -> Peer {
-        let told = self.0.addresses.get(&target).cloned();
-        let kept = || {
+    pub(super) fn peer(&self, target: u64, directory: Uuid, address: &str) -> Peer {
+        let configured = self.0.addresses.get(&target).cloned();
+        let parse_address = || {
             let (host, port) = address.rsplit_once(':')?;
             Some((host.to_owned(), port.parse().ok()?))
         };
-        let address = told.or_else(kept);
-        let (opening, owes_since) = (RefCell::default(), Cell::default());
-        Peer { way: self.clone(), target, directory, address, opening, owes_since }
+        let address = configured.or_else(parse_address);
+        let (connecting, waiting_since) = (RefCell::default(), Cell::default());
+        Peer { network: self.clone(), target, directory, address, connecting, waiting_since }
     }
 }
 
 /// A connection, there or on its way.
-type Opening = futures_util::future::Shared<LocalFuture<Result<Connection, Rc<client::Error>>>>;
+type SharedConnection =
+    futures_util::future::Shared<LocalFuture<Result<Connection, Rc<client::Error>>>>;
 
 /// The way to one voter: a connection that is kept until it fails.
 pub(super) struct Peer {
-    way: Way,
+    network: RaftNetwork,
     target: u64,
     directory: Uuid,
     address: Option<(String, u16)>,
     /// Goes on with the next question when one has no more time for it: openraft waits for a heartbeat for less than it may
     /// take.
-    opening: RefCell<Option<Opening>>,
+    connecting: RefCell<Option<SharedConnection>>,
     /// Since when an answer is owed.
-    owes_since: Cell<Option<Duration>>,
+    waiting_since: Cell<Option<Duration>>,
 }
 
 impl Peer {
     /// Asks, within `time` and what it takes to carry the question.
-    pub(super) async fn ask<Q: Code, A: Code>(
+    pub(super) async fn call<Req: Codec, Resp: Codec>(
         &self,
-        kind: Kind,
-        question: &Q,
-        time: Duration,
-    ) -> Result<A, AskError> {
-        let Transport { world, identity, histories, .. } = &*self.way.0;
-        let history = histories.own();
-        let body = question.to_bytes();
-        let time = time + time_to_carry(body.len());
+        kind: MessageKind,
+        message: &Req,
+        timeout: Duration,
+    ) -> Result<Resp, PeerError> {
+        let Transport { world, identity, lineage_store, .. } = &*self.network.0;
+        let lineage = lineage_store.current();
+        let body = message.to_bytes();
+        let timeout = timeout + transfer_time(body.len());
         let request = QuorumMessageRequest {
             cluster_id: Str::from(&*identity.cluster_id),
             from: identity.node.0,
             from_directory: identity.directory,
             to_directory: self.directory,
-            recoveries: i32::try_from(history.recoveries).expect("a person makes each of them"),
-            recovery: history.id,
+            recoveries: i32::try_from(lineage.recoveries).expect("a person makes each of them"),
+            recovery: lineage.id,
             kind: kind as i8,
             body: body.into(),
             ..Default::default()
         };
         // A question that times out on its connection would end that.
-        let patience = time + OWES_MAX;
-        let asked = async { Ok(self.connection().await?.ask(&request, patience).await?) };
-        let answer = tokio::select! {
+        let connection_timeout = timeout + UNRESPONSIVE_TIMEOUT;
+        let exchange =
+            async { Ok(self.connection().await?.send(&request, connection_timeout).await?) };
+        let response = tokio::select! {
             biased;
-            answered = asked => answered,
-            () = world.clock.sleep(time) => Err(AskError::TimedOut),
+            result = exchange => result,
+            () = world.clock.sleep(timeout) => Err(PeerError::TimedOut),
         }?;
-        self.owes_since.set(None);
-        match answer.error_code {
-            0 => Ok(A::from_bytes(answer.body)?),
-            code if code == OUTDATED.number() => {
+        self.waiting_since.set(None);
+        match response.error_code {
+            0 => Ok(Resp::from_bytes(response.body)?),
+            code if code == STALE_LINEAGE.number() => {
                 // The answer is about the history that this node had when it asked.
-                if histories.own() == history {
-                    histories.is_over_by(self.target);
+                if lineage_store.current() == lineage {
+                    lineage_store.mark_superseded(self.target);
                 }
-                Err(AskError::Outdated)
+                Err(PeerError::StaleLineage)
             }
-            _ => Err(AskError::Refused(answer.error_message.unwrap_or_default())),
+            _ => Err(PeerError::Rejected(response.error_message.unwrap_or_default())),
         }
     }
 
-    async fn connection(&self) -> Result<Connection, AskError> {
-        let now = self.way.0.world.clock.tick();
-        let is_silent = self.owes_since.get().is_some_and(|since| now >= since + OWES_MAX);
-        let is_good = |opening: &Opening| match opening.peek() {
+    async fn connection(&self) -> Result<Connection, PeerError> {
+        let now = self.network.0.world.clock.tick();
+        let is_unresponsive =
+            self.waiting_since.get().is_some_and(|since| now >= since + UNRESPONSIVE_TIMEOUT);
+        let is_usable = |connecting: &SharedConnection| match connecting.peek() {
             Some(Ok(connection)) => !connection.is_closed(),
             Some(Err(_)) => false,
             None => true,
         };
-        let kept = self.opening.borrow().clone().filter(|it| !is_silent && is_good(it));
-        let opening = match kept {
-            Some(opening) => opening,
+        let existing =
+            self.connecting.borrow().clone().filter(|it| !is_unresponsive && is_usable(it));
+        let connecting = match existing {
+            Some(connecting) => connecting,
             None => {
-                self.owes_since.set(None);
+                self.waiting_since.set(None);
                 self.open()?
             }
         };
-        self.owes_since.set(self.owes_since.get().or(Some(now)));
-        *self.opening.borrow_mut() = Some(opening.clone());
-        opening.await.map_err(AskError::Unopened)
+        self.waiting_since.set(self.waiting_since.get().or(Some(now)));
+        *self.connecting.borrow_mut() = Some(connecting.clone());
+        connecting.await.map_err(PeerError::Connect)
     }
 
-    fn open(&self) -> Result<Opening, AskError> {
-        let (host, port) = self.address.clone().ok_or(AskError::NoAddress(self.target))?;
-        let peers = self.way.0.peers.clone();
+    fn open(&self) -> Result<SharedConnection, PeerError> {
+        let (host, port) = self.address.clone().ok_or(PeerError::NoAddress(self.target))?;
+        let peers = self.network.0.peers.clone();
         let open =
             async move { peers.connect(&host, port, Purpose::Quorum).await.map_err(Rc::new) };
-        let opening: LocalFuture<_> = Box::pin(open);
-        Ok(opening.shared())
+        let connecting: LocalFuture<_> = Box::pin(open);
+        Ok(connecting.shared())
     }
 
-    async fn tell<Q: Code, A: Code>(
+    async fn call_raft<Req: Codec, Resp: Codec>(
         &self,
-        kind: Kind,
-        question: &Q,
-        time: Duration,
-    ) -> Result<A, RPCError<Types>> {
-        let answer = self.ask(kind, question, time).await;
-        answer.map_err(|error| RPCError::Unreachable(Unreachable::from_string(error)))
+        kind: MessageKind,
+        message: &Req,
+        timeout: Duration,
+    ) -> Result<Resp, RPCError<Types>> {
+        let response = self.call(kind, message, timeout).await;
+        response.map_err(|error| RPCError::Unreachable(Unreachable::from_string(error)))
     }
 }
 
@@ -261,8 +265,8 @@ impl RaftNetworkV2<Types> for Peer {
         rpc: AppendEntriesRequest<Types>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
-        let time = if rpc.entries.is_empty() { option.hard_ttl() } else { APPEND_TIME_MAX };
-        self.tell(Kind::Append, &rpc, time).await
+        let timeout = if rpc.entries.is_empty() { option.hard_ttl() } else { APPEND_TIMEOUT };
+        self.call_raft(MessageKind::Append, &rpc, timeout).await
     }
 
     async fn vote(
@@ -270,7 +274,7 @@ impl RaftNetworkV2<Types> for Peer {
         rpc: VoteRequest<Types>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        self.tell(Kind::Vote, &rpc, option.hard_ttl()).await
+        self.call_raft(MessageKind::Vote, &rpc, option.hard_ttl()).await
     }
 
     async fn pre_vote(
@@ -278,7 +282,7 @@ impl RaftNetworkV2<Types> for Peer {
         rpc: VoteRequest<Types>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        self.tell(Kind::PreVote, &rpc, option.hard_ttl()).await
+        self.call_raft(MessageKind::PreVote, &rpc, option.hard_ttl()).await
     }
 
     async fn full_snapshot(
@@ -288,12 +292,12 @@ impl RaftNetworkV2<Types> for Peer {
         cancel: impl Future<Output = ReplicationClosed> + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
-        let question = (vote, (snapshot.meta, snapshot.snapshot));
+        let message = (vote, (snapshot.meta, snapshot.snapshot));
         tokio::select! {
             biased;
             closed = cancel => Err(closed.into()),
-            answer = self.ask(Kind::Snapshot, &question, SNAPSHOT_TIME_MAX) => {
-                answer.map_err(|error| Unreachable::from_string(error).into())
+            response = self.call(MessageKind::Snapshot, &message, SNAPSHOT_TIMEOUT) => {
+                response.map_err(|error| Unreachable::from_string(error).into())
             }
         }
     }
@@ -303,15 +307,15 @@ impl RaftNetworkV2<Types> for Peer {
         request: TransferLeaderRequest<Types>,
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<Types>, RPCError<Types>> {
-        self.tell(Kind::TransferLeader, &request, option.hard_ttl()).await
+        self.call_raft(MessageKind::TransferLeader, &request, option.hard_ttl()).await
     }
 }
 
-impl RaftNetworkFactory<Types> for Way {
+impl RaftNetworkFactory<Types> for RaftNetwork {
     type Network = Peer;
 
     async fn new_client(&mut self, target: u64, voter: &Voter) -> Peer {
-        self.to(target, voter.directory, &voter.address)
+        self.peer(target, voter.directory, &voter.address)
     }
 }
 
@@ -320,8 +324,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_large_decision_has_time_to_get_there_and_a_heartbeat_is_as_urgent_as_ever() {
-        assert!(time_to_carry(10 << 20) > Duration::from_secs(30));
-        assert!(time_to_carry(200) < Duration::from_millis(1));
+    fn transfer_time_is_long_for_large_entries_and_negligible_for_heartbeats() {
+        assert!(transfer_time(10 << 20) > Duration::from_secs(30));
+        assert!(transfer_time(200) < Duration::from_millis(1));
     }
 }

@@ -24,7 +24,7 @@ pub(super) struct Access {
 
 impl Access {
     /// Returns `None` if the client is unrestricted.
-    pub(super) fn of(node: &Node, session: &Session) -> Option<Self> {
+    pub(super) fn for_session(node: &Node, session: &Session) -> Option<Self> {
         (session.privilege() == Privilege::Acls).then(|| Self {
             acls: Arc::clone(&node.state().image.security().acls),
             identity: session.identity(),

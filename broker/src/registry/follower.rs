@@ -62,7 +62,7 @@ impl Follower {
         }
         if node.state().image.topic(SCHEMA_REGISTRY).is_none() {
             self.publish(Snapshot::default());
-            if !is_requested || node.state().image.is_copy() {
+            if !is_requested || node.state().image.is_read_only_copy() {
                 return Ok(());
             }
             let mut failed =
@@ -71,15 +71,15 @@ impl Follower {
                 return Err(format!("cannot create {SCHEMA_REGISTRY}: {reason}"));
             }
         }
-        let ((leader, start), known, now) =
+        let ((leader, start), current, now) =
             (log::leader(&node)?, self.registry.snapshot(), node.now().tick);
         // Another leader's log differs after an unclean election, so it is read from the start.
-        let (mut state, mut position) = match known.position {
-            Some(at)
-                if start == (Position { offset: 0, ..at })
+        let (mut state, mut position) = match current.position {
+            Some(last_position)
+                if start == (Position { offset: 0, ..last_position })
                     && now < self.synced_at + SNAPSHOT_AGE_MAX =>
             {
-                (known.state.clone(), at)
+                (current.state.clone(), last_position)
             }
             _ => (State::default(), start),
         };

@@ -12,15 +12,15 @@ use wire::record::{BatchBuilder, Codec, NewRecord};
 
 use super::Available;
 use crate::ids::PartitionId;
-use crate::log_reader::refusal;
+use crate::log_reader::check_leader_read;
 use crate::log_reader::{LogReader, Reader};
 use crate::node::Node;
-use crate::partition::View;
+use crate::partition::FetchIsolation;
 use crate::partition::{FetchWait, PartitionRef};
 use crate::peer::Purpose;
 use crate::peer_connections::{ConnectionKey, PeerConnections};
 use crate::replica_manager::ReplicaManager;
-use crate::tier::Tiers;
+use crate::tier::TieredStorage;
 
 pub(super) const STOPPING: &str = "the broker is stopping";
 const CHUNK_BYTES: usize = 1 << 20;
@@ -44,7 +44,7 @@ impl Position {
     fn on_leader(self, replicas: &Rc<ReplicaManager>) -> Available<PartitionRef> {
         let partition = replicas.partition(self.partition()).map_err(|error| error.to_string())?;
         let is_leader = &*partition.borrow().name().topic == SCHEMA_REGISTRY
-            && refusal(replicas, &partition.borrow(), self.epoch).is_none();
+            && check_leader_read(replicas, &partition.borrow(), self.epoch).is_none();
         if is_leader { Ok(partition) } else { Err("its leader is changing".to_owned()) }
     }
 }
@@ -52,20 +52,20 @@ impl Position {
 /// The current leader, and the start of its log.
 pub(super) fn leader(node: &Node) -> Available<(BrokerId, Position)> {
     let state = node.state();
-    let found = state.image.topic(SCHEMA_REGISTRY).and_then(|topic| {
+    let result = state.image.topic(SCHEMA_REGISTRY).and_then(|topic| {
         let partition = topic.partition(0)?;
         Some((
             partition.leader?,
             Position { topic: topic.id, epoch: partition.leader_epoch.0, offset: 0 },
         ))
     });
-    found.ok_or_else(|| format!("{SCHEMA_REGISTRY} has no leader"))
+    result.ok_or_else(|| format!("{SCHEMA_REGISTRY} has no leader"))
 }
 
 /// The local replica, from any shard.
 pub(crate) struct Log {
     pub(crate) replicas: Rc<ReplicaManager>,
-    pub(crate) tiers: Arc<Tiers>,
+    pub(crate) tiers: Arc<TieredStorage>,
 }
 
 impl Log {
@@ -83,7 +83,7 @@ impl Log {
                 let offsets = partition.offsets();
                 let start = from.offset.max(offsets.start);
                 if (offsets.high_watermark..offsets.end).contains(&start) {
-                    partition.watch(View::Committed, &watcher, 0);
+                    partition.watch(FetchIsolation::HighWatermark, &watcher, 0);
                     return Ok(None);
                 }
                 Ok(Some((start, offsets.end)))
@@ -100,7 +100,8 @@ impl Log {
         if start >= end {
             return Ok((Bytes::new(), end));
         }
-        let reader = Reader::Loader { view: View::Committed, leader_epoch: from.epoch };
+        let reader =
+            Reader::Loader { view: FetchIsolation::HighWatermark, leader_epoch: from.epoch };
         let reader = LogReader { replicas: &self.replicas, tiers: &self.tiers, reader: &reader };
         let result = reader.read_partition(id, start, CHUNK_BYTES).await;
         result.check().map_err(|code| format!("cannot read its log: {}", code.name()))?;

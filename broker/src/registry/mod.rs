@@ -22,7 +22,7 @@ use world::tasks::{Pool, blocking, spawn_local};
 use self::access::Access;
 pub(crate) use self::access::{SUBJECT_SUFFIXES, topic_of_subject};
 pub(crate) use self::log::{Log, Position};
-pub(crate) use self::validation::{Policy, Verdict, Violations, warn_if_disabled};
+pub(crate) use self::validation::{Policy, ValidationOutcome, Violations, warn_if_disabled};
 use crate::controller_client::ControllerChannel;
 use crate::node::Node;
 use crate::security::Session;
@@ -146,7 +146,7 @@ impl Registry {
         if !self.node.lifecycle.is_serving() {
             return Err("the broker is starting".to_owned());
         }
-        let access = Access::of(&self.node, session);
+        let access = Access::for_session(&self.node, session);
         if request.is_immutable() {
             let (_, Decision { response, .. }) = self.decide(access.clone(), request).await;
             if response.status == 200 {
@@ -184,7 +184,7 @@ impl Registry {
 
     fn check_writable(&self) -> Result<(), String> {
         let image = &self.node.state().image;
-        if image.is_copy() {
+        if image.is_read_only_copy() {
             return Err("This cluster is a read-only copy".to_owned());
         }
         image.feature(SCHEMA_VERSION).map(drop).ok_or_else(|| {
@@ -212,7 +212,10 @@ impl Registry {
                     .unwrap_or(usize::MAX),
                 feature_level: cluster.image.feature(SCHEMA_VERSION).unwrap_or(0),
                 cluster_id: &cluster_id,
-                restores: cluster.image.life().map_or(0, |life| life.number.saturating_sub(1)),
+                restores: cluster
+                    .image
+                    .incarnation()
+                    .map_or(0, |incarnation| incarnation.number.saturating_sub(1)),
             };
             (snapshot.position, schemas::registry::decide(&snapshot.state, &context, &request))
         };

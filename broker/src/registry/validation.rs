@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use engine::log::AdmitError;
-use engine::log::admit::{FAULTS_MAX, Origin, RecordFault};
+use engine::log::admit::{InvalidRecordDetail, MAX_RECORD_ERRORS, Origin};
 use engine::metadata::Resource;
 use schemas::Budget;
 use schemas::framing::{KEY_HEADER, VALUE_HEADER};
@@ -39,10 +39,10 @@ pub(crate) struct Policy {
 
 impl Policy {
     /// Returns `None` if the topic is not validated.
-    pub(crate) fn of(state: &State, topic: &Arc<str>) -> Option<Self> {
+    pub(crate) fn for_topic(state: &State, topic: &Arc<str>) -> Option<Self> {
         let overrides = state.image.config(&Resource::Topic(Arc::clone(topic)));
         overrides.keys().find(|key| key.starts_with("klamm.schema."))?;
-        let config = state.settings.topic_as_known(&overrides);
+        let config = state.settings.topic_lenient(&overrides);
         let rule = |part: &str, level: &str, subject: String| {
             let level = match level {
                 "id" => Level::Id,
@@ -72,7 +72,7 @@ impl Policy {
 pub(crate) fn warn_if_disabled(state: &State) {
     if !state.settings.broker.schema_registry_enable {
         for Policy { topic, .. } in
-            state.image.topics().filter_map(|it| Policy::of(state, &it.name))
+            state.image.topics().filter_map(|it| Policy::for_topic(state, &it.name))
         {
             tracing::warn!(%topic, "records are not validated, because klamm.schema.registry.enable is false");
         }
@@ -80,7 +80,7 @@ pub(crate) fn warn_if_disabled(state: &State) {
 }
 
 /// What happens to a batch.
-pub(crate) enum Verdict {
+pub(crate) enum ValidationOutcome {
     Append(Origin),
     Reject(AdmitError),
     /// It cannot be validated now, for this reason.
@@ -98,9 +98,9 @@ struct Tally {
 }
 
 impl Violations {
-    pub(crate) fn for_each(&self, mut each: impl FnMut(&str, bool, u64)) {
+    pub(crate) fn for_each(&self, mut visit: impl FnMut(&str, bool, u64)) {
         for ((topic, is_rejected), tally) in &*self.0.lock().expect("no panic while it is held") {
-            each(topic, *is_rejected, tally.records);
+            visit(topic, *is_rejected, tally.records);
         }
     }
 }
@@ -135,7 +135,7 @@ impl Turn {
 /// The violations that one turn found in a batch.
 #[derive(Default)]
 struct Findings {
-    faults: Vec<RecordFault>,
+    faults: Vec<InvalidRecordDetail>,
     invalid_records: u64,
     unreadable: Option<AdmitError>,
     /// A newer state of the registry might accept a record.
@@ -151,7 +151,11 @@ struct Findings {
 impl Registry {
     /// Validates a batch on the calling shard. The verdict is `None` if that would be slow or would have to wait. Also
     /// returns the work that was done, in decompressed bytes.
-    pub(crate) fn validate_now(&self, policy: &Policy, batch: &[u8]) -> (Option<Verdict>, usize) {
+    pub(crate) fn validate_now(
+        &self,
+        policy: &Policy,
+        batch: &[u8],
+    ) -> (Option<ValidationOutcome>, usize) {
         let findings = self.examine(policy, batch, Turn::OnShard, 0);
         let work = findings.bytes.unwrap_or(INLINE_BYTES_MAX) + findings.steps * BYTES_PER_STEP;
         let is_final = findings.resume_at.is_none() && !findings.needs_sync;
@@ -162,12 +166,14 @@ impl Registry {
         self: &Arc<Self>,
         policy: &Arc<Policy>,
         batch: BytesMut,
-    ) -> (BytesMut, Verdict) {
+    ) -> (BytesMut, ValidationOutcome) {
         let before = self.snapshot().position;
         let (mut batch, mut findings) = self.examine_in_pool(policy, batch).await;
         if findings.needs_sync {
             match self.sync().await {
-                Err(reason) if policy.is_enforced => return (batch, Verdict::Retry(reason)),
+                Err(reason) if policy.is_enforced => {
+                    return (batch, ValidationOutcome::Retry(reason));
+                }
                 _ if self.snapshot().position == before => {}
                 _ => (batch, findings) = self.examine_in_pool(policy, batch).await,
             }
@@ -217,7 +223,9 @@ impl Registry {
         }
         let findings = match self.examine_records(policy, &batch, turn, first) {
             Ok(findings) => findings,
-            Err(AdmitError::Packed(CompressError::TooLarge { .. })) if turn == Turn::OnShard => {
+            Err(AdmitError::Compression(CompressError::TooLarge { .. }))
+                if turn == Turn::OnShard =>
+            {
                 return deferred();
             }
             Err(error) => {
@@ -247,8 +255,8 @@ impl Registry {
             .rules
             .each_ref()
             .map(|rule| Some(Checker::new(&snapshot.state, rule.as_ref()?, cache)));
-        let records = batch.records(Limits { output_max }).map_err(AdmitError::Packed)?;
-        findings.origin = Some(Origin::of_decompressed(batch, records.bytes()));
+        let records = batch.records(Limits { output_max }).map_err(AdmitError::Compression)?;
+        findings.origin = Some(Origin::check_decompressed(batch, records.bytes()));
         findings.bytes = Some(records.bytes().len());
         let steps_max = turn.steps();
         for (index, record) in (0..).zip(&records).skip(first as usize) {
@@ -275,8 +283,8 @@ impl Registry {
                 findings.needs_sync |= needs_sync;
                 findings.invalid_records += 1;
                 findings.steps += VIOLATION_STEPS;
-                if findings.faults.len() < FAULTS_MAX {
-                    findings.faults.push(RecordFault {
+                if findings.faults.len() < MAX_RECORD_ERRORS {
+                    findings.faults.push(InvalidRecordDetail {
                         index,
                         message: format!("record {index} has an invalid {part}: {error}"),
                     });
@@ -287,13 +295,13 @@ impl Registry {
         Ok(findings)
     }
 
-    fn conclude(&self, policy: &Policy, findings: Findings) -> Verdict {
+    fn conclude(&self, policy: &Policy, findings: Findings) -> ValidationOutcome {
         let Findings { faults, invalid_records, unreadable, origin, .. } = findings;
-        let append = Verdict::Append(origin.unwrap_or(Origin::Client));
+        let append = ValidationOutcome::Append(origin.unwrap_or(Origin::Client));
         let error = match (unreadable, faults.first()) {
             (Some(error), _) => error,
             (None, Some(first)) => {
-                AdmitError::InvalidRecord { message: first.message.clone(), faults }
+                AdmitError::InvalidRecord { message: first.message.clone(), record_errors: faults }
             }
             (None, None) => return append,
         };
@@ -310,6 +318,6 @@ impl Registry {
             tally.next_warning = now + WARNING_INTERVAL;
             tracing::warn!(topic = %policy.topic, rejected = policy.is_enforced, reason = error.to_string(), "schema validation failed");
         }
-        if policy.is_enforced { Verdict::Reject(error) } else { append }
+        if policy.is_enforced { ValidationOutcome::Reject(error) } else { append }
     }
 }

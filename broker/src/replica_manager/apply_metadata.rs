@@ -8,54 +8,54 @@ use engine::metadata::{Image, TopicChange};
 use world::tasks::spawn_local;
 
 use super::ReplicaManager;
-use super::logs::{remove_folder, settled};
-use super::partition_config::LastTopic;
+use super::logs::{remove_dir, write_checkpoints_until_stopped};
+use super::partition_config::TopicConfigCache;
 use crate::ids::PartitionId;
 use crate::metadata::State;
-use crate::partition::{Missing, PartitionRef, Settings, jobs_ended};
+use crate::partition::{PartitionRef, PartitionUnavailable, Settings, wait_for_jobs};
 
 /// How long a replica that is back waits before it asks again for the folder of the one that was here.
-const FOLDER_PAUSE: Duration = Duration::from_millis(100);
+const DIR_RETRY_BACKOFF: Duration = Duration::from_millis(100);
 
 impl ReplicaManager {
     /// Follows the cluster's state: new settings, deleted topics.
-    pub(crate) async fn apply_metadata(self: Rc<Self>, mut last: Arc<State>) {
+    pub(crate) async fn apply_metadata(self: Rc<Self>, mut previous: Arc<State>) {
         let mut states = self.node.states();
         // Partitions that have no log yet are followed as well.
-        let before = State { image: Image::default(), ..State::clone(&last) };
-        self.reconfigure(&last, &before);
-        self.node.applied.set(self.index, last.version);
+        let empty = State { image: Image::default(), ..State::clone(&previous) };
+        self.reconfigure(&previous, &empty);
+        self.node.applied.set(self.index, previous.version);
         while states.changed().await.is_ok() {
             let next = Arc::clone(&states.borrow_and_update());
             let mut deleted = Vec::new();
-            for change in next.image.changed_topics(&last.image) {
+            for change in next.image.changed_topics(&previous.image) {
                 match change {
                     TopicChange::Set(_) => {}
                     TopicChange::Removed(topic) => {
                         for index in 0..topic.partitions.len() {
                             let index = i32::try_from(index).expect("partition indexes are i32");
                             let id = PartitionId { topic: topic.id, index };
-                            self.delete(id, &Missing::Unknown);
+                            self.delete(id, &PartitionUnavailable::Unknown);
                         }
                         // Also where its partitions were moved away before.
-                        self.stop_counting(&topic.name);
+                        self.release_topic_metrics(&topic.name);
                         deleted.push((Arc::clone(&topic.name), topic.id));
                     }
                 }
             }
             self.delete_unknown(&next.image);
-            self.reconfigure(&next, &last);
+            self.reconfigure(&next, &previous);
             if !deleted.is_empty() {
                 self.notify(|listener| listener.on_topics_deleted(&deleted));
             }
             self.node.applied.set(self.index, next.version);
-            self.membership.obeyed();
-            last = next;
+            self.membership.on_metadata_applied();
+            previous = next;
         }
     }
 
     /// The counters of a deleted topic are for others, unless there is one of its name again.
-    fn stop_counting(&self, topic: &str) {
+    fn release_topic_metrics(&self, topic: &str) {
         let exists = || self.node.state().image.topic(topic).is_some();
         self.logs.metrics.topic_deleted(topic, exists);
     }
@@ -65,28 +65,29 @@ impl ReplicaManager {
     fn delete_unknown(self: &Rc<Self>, image: &Image) {
         let open = self.newly_opened.take();
         for id in open.into_iter().filter(|id| image.topic_by_id(id.topic).is_none()) {
-            self.delete(id, &Missing::Unknown);
+            self.delete(id, &PartitionUnavailable::Unknown);
         }
     }
 
     /// Gives the partitions of this shard the role and the settings of the new state, where it concerns them: most states
     /// are news of a few, and there may be thousands.
-    fn reconfigure(self: &Rc<Self>, state: &State, last: &State) {
-        self.logs.storage.limit_to(state.settings.broker.storage_limit_bytes);
+    fn reconfigure(self: &Rc<Self>, state: &State, previous: &State) {
+        self.logs.storage.set_limit(state.settings.broker.storage_limit_bytes);
         self.notify(|listener| listener.on_settings(&state.settings.broker));
-        let mut last_topic = LastTopic::default();
-        let mut settings = |id| self.settings_of_next(state, id, &mut last_topic);
+        let mut config_cache = TopicConfigCache::default();
+        let mut settings = |id| self.partition_settings_cached(state, id, &mut config_cache);
         // All topics obey it, beside their own settings.
-        let bucket = |it: &State| (it.image.is_copy(), it.image.check_tiers().is_ok());
-        if state.settings != last.settings || bucket(state) != bucket(last) {
+        let tiering_mode =
+            |it: &State| (it.image.is_read_only_copy(), it.image.check_tiered_storage().is_ok());
+        if state.settings != previous.settings || tiering_mode(state) != tiering_mode(previous) {
             for partition in self.open_partitions() {
                 let id = partition.borrow().id();
                 self.configure(&partition, settings(id));
             }
         }
-        for change in state.image.changed_topics(&last.image) {
+        for change in state.image.changed_topics(&previous.image) {
             let TopicChange::Set(topic) = change else { continue };
-            for index in state.image.changed_partitions(&topic, &last.image) {
+            for index in state.image.changed_partitions(&topic, &previous.image) {
                 let id = PartitionId { topic: topic.id, index };
                 if id.shard(self.router.len()) != self.index {
                     continue;
@@ -94,7 +95,7 @@ impl ReplicaManager {
                 let open = self.partitions.borrow().get(&id).cloned();
                 match (open, settings(id)) {
                     (Some(partition), settings) => self.configure(&partition, settings),
-                    (None, Some(settings)) => self.open_if_due(id, &settings),
+                    (None, Some(settings)) => self.open_with_settings(id, &settings),
                     (None, None) => {}
                 }
             }
@@ -110,51 +111,51 @@ impl ReplicaManager {
                 "replica was reassigned away from this broker"
             );
             let id = partition.borrow().id();
-            self.delete(id, &Missing::NotLeader);
+            self.delete(id, &PartitionUnavailable::NotLeader);
             return;
         };
         if !partition.borrow().has_settings(&settings) {
-            let has_moved = settings.tier != partition.borrow().tier();
+            let pointer_changed = settings.tier != partition.borrow().tier();
             partition.borrow_mut().configure(settings);
-            self.settle_in(partition);
-            if has_moved {
+            self.announce_change(partition);
+            if pointer_changed {
                 // What has just come to the bucket may leave the disk.
-                self.retain(partition, self.now());
+                self.apply_retention(partition, self.now());
             }
         }
     }
 
     /// Opens a partition that has no log yet, if it is to be copied by now.
-    pub(super) fn open_if_followed(self: &Rc<Self>, id: PartitionId) {
+    pub(super) fn open_if_needed(self: &Rc<Self>, id: PartitionId) {
         if let Some(settings) = self.partition_settings(&self.node.state(), id) {
-            self.open_if_due(id, &settings);
+            self.open_with_settings(id, &settings);
         }
     }
 
     /// A partition that somebody else leads is copied from the start; one that is led here costs nothing
     /// until it is used, unless some of it is in the bucket.
-    fn open_if_due(self: &Rc<Self>, id: PartitionId, settings: &Settings) {
-        let Settings { place, me, tier, .. } = settings;
+    fn open_with_settings(self: &Rc<Self>, id: PartitionId, settings: &Settings) {
+        let Settings { partition_state, broker_id, tier, .. } = settings;
         if self.is_unreadable(id) {
             // It stays as long as nobody leads: maybe no other replica has the records, and somebody can mend it.
-            if place.relies_on(*me) {
-                self.damage_found.notify_one();
-            } else if place.leader.is_some() {
-                self.begin_anew(id);
+            if partition_state.relies_on(*broker_id) {
+                self.corruption_found.notify_one();
+            } else if partition_state.leader.is_some() {
+                self.replace_unreadable(id);
             }
             return;
         }
-        if place.leader.is_none_or(|leader| leader == *me && tier.is_none()) {
+        if partition_state.leader.is_none_or(|leader| leader == *broker_id && tier.is_none()) {
             return;
         }
         match self.partition(id) {
             Ok(_) => {}
-            Err(Missing::BeingRemoved) => {
+            Err(PartitionUnavailable::BeingRemoved) => {
                 // It was here before, and is back while its old files still go.
                 let replicas = Rc::clone(self);
                 spawn_local(async move {
-                    replicas.node.world.clock.sleep(FOLDER_PAUSE).await;
-                    replicas.open_if_followed(id);
+                    replicas.node.world.clock.sleep(DIR_RETRY_BACKOFF).await;
+                    replicas.open_if_needed(id);
                 });
             }
             Err(missing) => tracing::error!(?id, %missing, "cannot start replicating a partition"),
@@ -162,44 +163,44 @@ impl ReplicaManager {
     }
 
     /// Has the partition copied, or coordinated, as its role asks for.
-    pub(crate) fn settle_in(self: &Rc<Self>, partition: &PartitionRef) {
-        let counted_as = self.logs.metrics.topics.counted_as(&partition.borrow().name().topic);
-        partition.borrow_mut().set_topic_counters(counted_as);
+    pub(crate) fn announce_change(self: &Rc<Self>, partition: &PartitionRef) {
+        let metrics_slot = self.logs.metrics.topics.slot(&partition.borrow().name().topic);
+        partition.borrow_mut().set_topic_counters(metrics_slot);
         self.notify(|listener| listener.on_changed(partition));
     }
 
     /// The partition's topic is gone, or its replica was moved: so are its log, and its name for a folder.
     /// Whoever waits is told `why`.
-    fn delete(self: &Rc<Self>, id: PartitionId, why: &Missing) {
-        self.early.borrow_mut().remove(&id);
+    fn delete(self: &Rc<Self>, id: PartitionId, reason: &PartitionUnavailable) {
+        self.early_rejections.borrow_mut().remove(&id);
         if let Some(offline) = self.offline.borrow_mut().remove(&id) {
             let replicas = Rc::clone(self);
-            spawn_local(async move { replicas.set_aside(offline.found).await });
+            spawn_local(async move { replicas.set_aside(offline.partition_dir).await });
         }
         let Some(partition) = self.partitions.borrow_mut().remove(&id) else { return };
         self.notify(|listener| listener.on_removed(&partition));
         self.unflushed.borrow_mut().retain(|other| !Rc::ptr_eq(other, &partition));
-        let unique = self.node.world.dice.next_u64("deleted-folder");
+        let suffix = self.node.world.rng.next_u64("deleted-folder");
         let (job, name) = {
             let mut partition = partition.borrow_mut();
             let name = partition.name().clone();
-            let empty = self.empty_log(&partition);
-            let log = partition.give_up(empty, why);
-            (log.delete(u128::from(unique)), name)
+            let placeholder = self.empty_log(&partition);
+            let log = partition.detach_log(placeholder, reason);
+            (log.delete(u128::from(suffix)), name)
         };
         let replicas = Rc::clone(self);
-        if *why == Missing::NotLeader {
+        if *reason == PartitionUnavailable::NotLeader {
             // The topic lives on, and the replica may come back to this broker.
-            replicas.logs.close_folder(&name);
+            replicas.logs.block_dir(&name);
         } else {
-            self.stop_counting(&name.topic);
+            self.release_topic_metrics(&name.topic);
         }
         spawn_local(async move {
             // They work in the folder: a flush takes one that is gone for a failed disk, and a removal must not meet the
             // files of who takes the name next.
-            jobs_ended(&partition).await;
-            if settled(&replicas, &name).await {
-                remove_folder(&replicas, &name, job).await;
+            wait_for_jobs(&partition).await;
+            if write_checkpoints_until_stopped(&replicas, &name).await {
+                remove_dir(&replicas, &name, job).await;
             }
         });
     }

@@ -22,9 +22,9 @@ pub(crate) struct Checkpoints {
     /// Held while they are written; holds what was written last, and nothing if that failed.
     written: Arc<Mutex<Option<Vec<Checkpoint>>>>,
     /// How often it was begun to look at the logs.
-    looks: AtomicU64,
+    started_scans: AtomicU64,
     /// Which of these looks the files tell of.
-    told: Arc<AtomicU64>,
+    written_scan: Arc<AtomicU64>,
 }
 
 impl Checkpoints {
@@ -33,8 +33,8 @@ impl Checkpoints {
             logs,
             router,
             written: Arc::default(),
-            looks: AtomicU64::new(0),
-            told: Arc::default(),
+            started_scans: AtomicU64::new(0),
+            written_scan: Arc::default(),
         }
     }
 
@@ -45,33 +45,33 @@ impl Checkpoints {
     /// When they cannot be written, or the broker is stopping: a shard that does not answer any more must not be
     /// forgotten, with where its logs begin.
     pub(crate) async fn write(&self) -> io::Result<()> {
-        self.logs.node.applied.reached(1).await;
-        let Self { looks, told, .. } = self;
+        self.logs.node.applied.wait_for(1).await;
+        let Self { started_scans, written_scan, .. } = self;
         // A later look finds the logs as the asker has left them, or as somebody did after it.
-        let seen = looks.load(Ordering::Acquire);
+        let scans_before = started_scans.load(Ordering::Acquire);
         let mut last = self.last_written().await;
-        if told.load(Ordering::Acquire) > seen {
+        if written_scan.load(Ordering::Acquire) > scans_before {
             return Ok(());
         }
-        let look = looks.fetch_add(1, Ordering::AcqRel) + 1;
-        let mut all = Vec::new();
+        let scan = started_scans.fetch_add(1, Ordering::AcqRel) + 1;
+        let mut checkpoints = Vec::new();
         for index in 0..self.router.len() {
             match self.router.shard(index).call(|replicas| replicas.checkpoints()).await {
-                Some(some) => all.extend(some),
+                Some(shard_checkpoints) => checkpoints.extend(shard_checkpoints),
                 None => return Err(io::Error::other("the broker is stopping")),
             }
         }
-        if last.as_ref() == Some(&all) {
-            told.store(look, Ordering::Release);
+        if last.as_ref() == Some(&checkpoints) {
+            written_scan.store(scan, Ordering::Release);
             return Ok(());
         }
-        let (log_dir, told) = (self.logs.log_dir.clone(), Arc::clone(told));
+        let (log_dir, written_scan) = (self.logs.log_dir.clone(), Arc::clone(written_scan));
         // The write outlives an asker who leaves, so the lock does as well.
         let write = move || {
             *last = None;
-            log_dir.write_checkpoints(&all)?;
-            *last = Some(all);
-            told.store(look, Ordering::Release);
+            log_dir.write_checkpoints(&checkpoints)?;
+            *last = Some(checkpoints);
+            written_scan.store(scan, Ordering::Release);
             Ok(())
         };
         blocking(&*self.logs.node.world.tasks, Pool::Flush, write).await

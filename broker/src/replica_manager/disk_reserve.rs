@@ -15,17 +15,17 @@ use super::ReplicaManager;
 impl ReplicaManager {
     /// Whether partitions that others lead are not copied for now, but for those of internal topics: beyond the limit, logs
     /// take as much as is left by now. Asks the disk only there.
-    pub(crate) fn saves_room(&self) -> bool {
+    pub(crate) fn is_low_on_space(&self) -> bool {
         let storage = &self.logs.storage;
-        let beyond = storage.limit().and_then(|limit| storage.used().checked_sub(limit));
-        let saves_room = beyond.is_some_and(|beyond| {
+        let excess = storage.limit().and_then(|limit| storage.used().checked_sub(limit));
+        let is_low_on_space = excess.is_some_and(|excess| {
             // Where that cannot be told, a write will.
             let space = self.node.world.disk.space(self.logs.log_dir.path());
-            space.is_ok_and(|space| beyond >= space.available)
+            space.is_ok_and(|space| excess >= space.available)
         });
-        if self.saves_room.replace(saves_room) != saves_room {
+        if self.is_low_on_space.replace(is_low_on_space) != is_low_on_space {
             let (used, limit) = (storage.used(), storage.limit().unwrap_or(0));
-            if saves_room {
+            if is_low_on_space {
                 tracing::warn!(
                     used,
                     limit,
@@ -40,6 +40,6 @@ impl ReplicaManager {
                 );
             }
         }
-        saves_room
+        is_low_on_space
     }
 }

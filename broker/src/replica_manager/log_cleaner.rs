@@ -3,7 +3,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use storage::{CompactError, Replaced};
+use storage::{CompactError, SegmentReplacement};
 use world::tasks::{Pool, blocking};
 
 use super::ReplicaManager;
@@ -11,17 +11,17 @@ use crate::partition::{Partition, PartitionRef, flush};
 
 impl ReplicaManager {
     /// Looks now and then which logs are worth it.
-    pub(crate) async fn compact_now_and_then(self: Rc<Self>) {
+    pub(crate) async fn run_log_cleaner(self: Rc<Self>) {
         loop {
-            let pause = self.node.state().settings.broker.cleaner_backoff_ms;
-            let pause = Duration::from_millis(pause.unsigned_abs().max(1));
-            self.node.world.clock.sleep(pause).await;
+            let delay = self.node.state().settings.broker.cleaner_backoff_ms;
+            let delay = Duration::from_millis(delay.unsigned_abs().max(1));
+            self.node.world.clock.sleep(delay).await;
             if !self.node.state().settings.broker.cleaner_enable {
                 continue;
             }
             for partition in self.open_partitions() {
                 if partition.borrow().log_config().compact {
-                    let Ok(_turn) = self.logs.cleaning.acquire().await else { return };
+                    let Ok(_permit) = self.logs.cleaner_permit.acquire().await else { return };
                     self.compact(&partition).await;
                 }
             }
@@ -42,16 +42,20 @@ impl ReplicaManager {
         let (mut before, mut after) = (0, 0);
         while partition.borrow_mut().begin_compaction_step(&job) {
             let work = move || {
-                let done = job.step();
-                (job, done)
+                let result = job.step();
+                (job, result)
             };
-            let (same, done) = blocking(&*self.node.world.tasks, Pool::Clean, work).await;
-            job = same;
-            let Some((had, has)) = self.take_compacted(partition, done) else { break };
-            (before, after) = (before + had, after + has);
+            let (returned_job, result) = blocking(&*self.node.world.tasks, Pool::Clean, work).await;
+            job = returned_job;
+            let Some((bytes_read, bytes_written)) =
+                self.complete_compaction_step(partition, result)
+            else {
+                break;
+            };
+            (before, after) = (before + bytes_read, after + bytes_written);
             let rate = self.node.state().settings.broker.cleaner_bytes_per_second;
-            let pause = Duration::try_from_secs_f64((had + has) as f64 / rate);
-            self.node.world.clock.sleep(pause.unwrap_or(Duration::ZERO)).await;
+            let delay = Duration::try_from_secs_f64((bytes_read + bytes_written) as f64 / rate);
+            self.node.world.clock.sleep(delay.unwrap_or(Duration::ZERO)).await;
         }
         let mut partition = partition.borrow_mut();
         partition.end_compaction(&job);
@@ -61,28 +65,28 @@ impl ReplicaManager {
     }
 
     /// Gives the bytes that a step has read and written; `None` if it was the last one.
-    fn take_compacted(
+    fn complete_compaction_step(
         &self,
         partition: &PartitionRef,
-        done: Result<Option<Replaced>, CompactError>,
+        result: Result<Option<SegmentReplacement>, CompactError>,
     ) -> Option<(u64, u64)> {
         let mut partition = partition.borrow_mut();
-        let bytes = match done {
+        let bytes = match result {
             Ok(Some(replaced)) => {
-                let (had, has) = replaced.bytes;
-                self.logs.metrics.compaction.read_bytes.add(had);
-                self.logs.metrics.compaction.written_bytes.add(has);
+                let (bytes_read, bytes_written) = replaced.bytes;
+                self.logs.metrics.compaction.read_bytes.add(bytes_read);
+                self.logs.metrics.compaction.written_bytes.add(bytes_written);
                 // A log that was given away meanwhile counts as its folder is removed.
-                if partition.is_here() {
+                if partition.is_attached() {
                     partition.apply_compaction(replaced);
-                    self.logs.storage.add(has);
-                    self.logs.storage.remove(had);
+                    self.logs.storage.add(bytes_written);
+                    self.logs.storage.remove(bytes_read);
                 }
-                Some((had, has))
+                Some((bytes_read, bytes_written))
             }
             Ok(None) | Err(CompactError::Interrupted) => None,
             Err(error) => {
-                self.is_not_compacted(&mut partition, &error);
+                self.on_compaction_error(&mut partition, &error);
                 None
             }
         };
@@ -90,10 +94,10 @@ impl ReplicaManager {
         bytes
     }
 
-    fn is_not_compacted(&self, partition: &mut Partition, error: &CompactError) {
-        let is_news = match error {
+    fn on_compaction_error(&self, partition: &mut Partition, error: &CompactError) {
+        let should_log = match error {
             // Other replicas may have what is damaged here.
-            CompactError::Read(error) => self.read_failed(partition.id(), error),
+            CompactError::Read(error) => self.report_read_error(partition.id(), error),
             CompactError::Swap { .. } => {
                 // What is on disk is known to the next start only.
                 partition.fail(&error.to_string());
@@ -102,8 +106,8 @@ impl ReplicaManager {
             }
             CompactError::Write { .. } | CompactError::Interrupted => true,
         };
-        self.logs.metrics.compaction.failures.one();
-        if is_news {
+        self.logs.metrics.compaction.failures.inc();
+        if should_log {
             tracing::warn!(partition = %partition.name(), %error, "log compaction failed");
         }
     }

@@ -30,23 +30,23 @@ use std::time::Duration;
 use bytes::BytesMut;
 use engine::log::Producers;
 use engine::log::admit::Origin;
-use engine::log::producers::PRODUCERS_MIN;
+use engine::log::producers::GUARANTEED_PRODUCERS;
 use engine::{Now, Offset, TopicPartition};
 use storage::AppendError;
 use tokio::sync::{Notify, oneshot};
 use wire::record::Header;
-use world::tasks::Turns;
+use world::tasks::PeriodicYield;
 
-use self::logs::Offline;
+use self::logs::OfflineLog;
 use self::open_files::OpenFiles;
 use crate::controller_client::BrokerLifecycle;
 use crate::ids::PartitionId;
 use crate::log_manager::LogManager;
-use crate::metrics::Counts;
+use crate::metrics::ShardCounters;
 use crate::node::Node;
 use crate::partition::{
-    Acks, AppendOutcome, FlushWanted, Missing, Partition, PartitionRef, Refused, flush,
-    flush_after, flush_all,
+    Acks, AppendOutcome, AppendRejection, FlushSchedule, Partition, PartitionRef,
+    PartitionUnavailable, flush, flush_after, flush_all,
 };
 use crate::router::Router;
 
@@ -54,12 +54,12 @@ pub(crate) use self::checkpoints::Checkpoints;
 pub(crate) use self::listener::PartitionListener;
 pub(crate) use self::logs::LogDamage;
 pub(crate) use self::throttles::Throttles;
-pub(crate) use self::truncation::{checkpoints_written, cut, truncate_logs};
+pub(crate) use self::truncation::{run_truncations, truncate_logs, write_checkpoints};
 
 /// So many partitions are written before the shard does something else.
-pub(crate) const WRITES_AT_ONCE: u32 = 16;
+pub(crate) const WRITES_PER_YIELD: u32 = 16;
 /// Files of a partition that nobody used for so long are closed.
-const IDLE: Duration = Duration::from_secs(60);
+const FILE_IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The partitions of one shard. Lives in an [`Rc`] on its thread.
 pub(crate) struct ReplicaManager {
@@ -74,16 +74,16 @@ pub(crate) struct ReplicaManager {
     listener: Weak<dyn PartitionListener>,
     partitions: RefCell<BTreeMap<PartitionId, PartitionRef>>,
     /// Logs that could not be opened.
-    offline: RefCell<BTreeMap<PartitionId, Offline>>,
+    offline: RefCell<BTreeMap<PartitionId, OfflineLog>>,
     /// Producers that were refused before their partition had a log: its folder was another's.
-    early: RefCell<BTreeMap<PartitionId, Producers>>,
+    early_rejections: RefCell<BTreeMap<PartitionId, Producers>>,
     /// Logs that have lost their ends, though no power was lost.
-    shortened: RefCell<Vec<(PartitionId, LogDamage)>>,
+    shortened_logs: RefCell<Vec<(PartitionId, LogDamage)>>,
     /// A log is to be copied again.
-    pub(crate) damage_found: Notify,
+    pub(crate) corruption_found: Notify,
     /// Appended to in this poll round.
-    round: RefCell<Vec<PartitionRef>>,
-    round_due: Notify,
+    pending_writes: RefCell<Vec<PartitionRef>>,
+    writes_due: Notify,
     /// Written and not known to be on disk; the flusher's work.
     unflushed: RefCell<Vec<PartitionRef>>,
     tail_bytes: Cell<usize>,
@@ -92,7 +92,7 @@ pub(crate) struct ReplicaManager {
     /// Partitions that were opened since metadata was last applied.
     newly_opened: RefCell<Vec<PartitionId>>,
     /// What is left of the disk is kept for what has to be written.
-    saves_room: Cell<bool>,
+    is_low_on_space: Cell<bool>,
     /// The logs are being closed: nobody gets one any more.
     closing: Cell<bool>,
 }
@@ -112,15 +112,15 @@ impl ReplicaManager {
             node: Arc::clone(&logs.node),
             partitions: RefCell::default(),
             offline: RefCell::default(),
-            early: RefCell::default(),
-            shortened: RefCell::default(),
-            damage_found: Notify::new(),
-            round: RefCell::default(),
-            round_due: Notify::new(),
+            early_rejections: RefCell::default(),
+            shortened_logs: RefCell::default(),
+            corruption_found: Notify::new(),
+            pending_writes: RefCell::default(),
+            writes_due: Notify::new(),
             unflushed: RefCell::default(),
             tail_bytes: Cell::new(0),
             open_files: OpenFiles::new(&logs.node, router.len()),
-            saves_room: Cell::new(false),
+            is_low_on_space: Cell::new(false),
             writes: writes::Writes::default(),
             newly_opened: RefCell::default(),
             closing: Cell::new(false),
@@ -138,48 +138,52 @@ impl ReplicaManager {
     }
 
     /// What is counted here.
-    pub(crate) fn counts(&self) -> &Counts {
-        self.logs.metrics.of(self.index)
+    pub(crate) fn counters(&self) -> &ShardCounters {
+        self.logs.metrics.shard(self.index)
     }
 
     /// A partition of this shard. One that nobody has used yet costs nothing until now.
-    pub(crate) fn partition(self: &Rc<Self>, id: PartitionId) -> Result<PartitionRef, Missing> {
+    pub(crate) fn partition(
+        self: &Rc<Self>,
+        id: PartitionId,
+    ) -> Result<PartitionRef, PartitionUnavailable> {
         if self.closing.get() {
-            return Err(Missing::Stopping);
+            return Err(PartitionUnavailable::Stopping);
         }
         debug_assert_eq!(id.shard(self.router.len()), self.index, "asked the wrong shard");
         if let Some(partition) = self.partitions.borrow().get(&id) {
             return Ok(Rc::clone(partition));
         }
         if let Some(offline) = self.offline.borrow().get(&id) {
-            return Err(Missing::Offline(offline.why.clone()));
+            return Err(PartitionUnavailable::Offline(offline.reason.clone()));
         }
         let state = self.node.state();
-        let topic = state.image.topic_by_id(id.topic).ok_or(Missing::Unknown)?;
-        topic.partition(id.index).ok_or(Missing::Unknown)?;
+        let topic = state.image.topic_by_id(id.topic).ok_or(PartitionUnavailable::Unknown)?;
+        topic.partition(id.index).ok_or(PartitionUnavailable::Unknown)?;
         // Others have it: the client is to look for its leader.
-        let settings = self.partition_settings(&state, id).ok_or(Missing::NotLeader)?;
+        let settings =
+            self.partition_settings(&state, id).ok_or(PartitionUnavailable::NotLeader)?;
         let name = TopicPartition { topic: Arc::clone(&topic.name), partition: id.index };
-        if !self.logs.take_folder(&name, id.topic) {
-            return Err(Missing::BeingRemoved);
+        if !self.logs.claim_dir(&name, id.topic) {
+            return Err(PartitionUnavailable::BeingRemoved);
         }
         let mut log = self.logs.log_dir.create(&name, id.topic, Arc::clone(&settings.log));
         log.set_tail_cap(self.tail_cap());
-        if let Some(early) = self.early.borrow_mut().remove(&id) {
-            log.expect_producers(early);
+        if let Some(rejections) = self.early_rejections.borrow_mut().remove(&id) {
+            log.seed_producers(rejections);
         }
         let partition = Rc::new(RefCell::new(Partition::new(id, log, settings, self.now())));
         self.partitions.borrow_mut().insert(id, Rc::clone(&partition));
         self.newly_opened.borrow_mut().push(id);
-        self.settle_in(&partition);
+        self.announce_change(&partition);
         Ok(partition)
     }
 
     /// A read has met a damaged batch in the segment that begins at `from`.
-    pub(crate) fn found_damage(&self, id: PartitionId, from: Offset) {
+    pub(crate) fn mark_corrupt(&self, id: PartitionId, from: Offset) {
         let partition = self.partitions.borrow().get(&id).cloned();
-        if partition.is_some_and(|partition| partition.borrow_mut().found_damage(from)) {
-            self.damage_found.notify_one();
+        if partition.is_some_and(|partition| partition.borrow_mut().mark_corrupt(from)) {
+            self.corruption_found.notify_one();
         }
     }
 
@@ -195,11 +199,11 @@ impl ReplicaManager {
         batch: BytesMut,
         origin: Origin,
         acks: Acks,
-        tell: oneshot::Sender<AppendOutcome>,
+        reply_tx: oneshot::Sender<AppendOutcome>,
     ) {
         let now = self.now();
-        let writable = self.partition(id).map_err(Refused::from).and_then(|partition| {
-            self.may_append(&partition.borrow(), origin, acks, now)?;
+        let writable = self.partition(id).map_err(AppendRejection::from).and_then(|partition| {
+            self.check_append(&partition.borrow(), origin, acks, now)?;
             Ok(partition)
         });
         let partition = match writable {
@@ -208,26 +212,26 @@ impl ReplicaManager {
                 if let Ok(header) = Header::parse(&batch) {
                     self.expect_retry(id, &header);
                 }
-                let _ = tell.send(Err(error));
+                let _ = reply_tx.send(Err(error));
                 return;
             }
         };
-        if partition.borrow_mut().append(batch, origin, acks, now, tell) {
-            self.round.borrow_mut().push(partition);
-            self.round_due.notify_one();
+        if partition.borrow_mut().append(batch, origin, acks, now, reply_tx) {
+            self.pending_writes.borrow_mut().push(partition);
+            self.writes_due.notify_one();
         }
     }
 
     /// Whether a batch would be taken now, whatever is in it.
-    pub(crate) fn takes_batches(
+    pub(crate) fn check_writable(
         self: &Rc<Self>,
         id: PartitionId,
         origin: Origin,
         acks: Acks,
-    ) -> Result<(), Refused> {
+    ) -> Result<(), AppendRejection> {
         let partition = self.partition(id)?;
         let partition = partition.borrow();
-        self.may_append(&partition, origin, acks, self.now())
+        self.check_append(&partition, origin, acks, self.now())
     }
 
     /// Records that a batch was rejected and will be retried. A log accepts any sequence from a producer that it does not know,
@@ -235,53 +239,53 @@ impl ReplicaManager {
     pub(crate) fn expect_retry(self: &Rc<Self>, id: PartitionId, header: &Header) {
         match self.partition(id) {
             Ok(partition) => partition.borrow_mut().expect_retry(header, self.now()),
-            Err(Missing::BeingRemoved) => {
-                let mut early = self.early.borrow_mut();
-                let producers = early.entry(id).or_default();
-                producers.refused(header, self.now().wall_ms);
+            Err(PartitionUnavailable::BeingRemoved) => {
+                let mut rejections = self.early_rejections.borrow_mut();
+                let producers = rejections.entry(id).or_default();
+                producers.on_rejected(header, self.now().wall_ms);
                 // As many as a log may remember in any case.
-                producers.keep_newest(PRODUCERS_MIN);
+                producers.retain_most_recent(GUARANTEED_PRODUCERS);
             }
             Err(_) => {}
         }
     }
 
     /// Whether a partition takes batches now, whatever is in them.
-    fn may_append(
+    fn check_append(
         &self,
         partition: &Partition,
         origin: Origin,
         acks: Acks,
         now: Now,
-    ) -> Result<(), Refused> {
-        if let Some(why) = self.logs.disk_failure.why() {
-            return Err(AppendError::Failed(why.to_owned()).into());
+    ) -> Result<(), AppendRejection> {
+        if let Some(reason) = self.logs.disk_failure.reason() {
+            return Err(AppendError::Failed(reason.to_owned()).into());
         }
         if origin.is_client() && self.logs.storage.is_full() {
-            let bucket = self.listener.upgrade().and_then(|it| it.upload_error());
-            return Err(Refused::StorageLimit { bucket });
+            let upload_error = self.listener.upgrade().and_then(|it| it.upload_error());
+            return Err(AppendRejection::StorageLimit { bucket: upload_error });
         }
         // One that the controller has not heard lately may have been replaced.
         if !partition.is_leader() || !self.membership.may_lead(now) {
-            return Err(Missing::NotLeader.into());
+            return Err(PartitionUnavailable::NotLeader.into());
         }
         if origin.is_client() && partition.is_read_only() {
-            return Err(Refused::Copy);
+            return Err(AppendRejection::ReadOnlyCopy);
         }
-        partition.enough_replicas(acks)
+        partition.check_min_isr(acks)
     }
 
     /// Ends poll rounds for ever.
-    pub(crate) async fn write_rounds(self: Rc<Self>) {
+    pub(crate) async fn run_writer(self: Rc<Self>) {
         loop {
-            self.round_due.notified().await;
-            let round = std::mem::take(&mut *self.round.borrow_mut());
-            let mut turns = Turns::after_each(WRITES_AT_ONCE);
+            self.writes_due.notified().await;
+            let pending = std::mem::take(&mut *self.pending_writes.borrow_mut());
+            let mut yielder = PeriodicYield::every(WRITES_PER_YIELD);
             let mut may_wait = true;
-            for partition in round {
+            for partition in pending {
                 may_wait = may_wait && self.wait_for_files().await;
                 self.start_write(&partition);
-                turns.step().await;
+                yielder.step().await;
             }
             self.trim_tails();
         }
@@ -289,14 +293,14 @@ impl ReplicaManager {
 
     /// Completes the write job of a partition, or else writes its queue.
     fn write(&self, partition: &PartitionRef) {
-        let wanted = {
+        let schedule = {
             let mut partition = partition.borrow_mut();
             let (tail, size) = (partition.tail_bytes(), partition.size_bytes());
             let end = partition.offsets().end;
             let was_leader = partition.is_leader();
-            let wanted = partition.write(self.now());
-            if let Some(why) = partition.failure() {
-                self.logs.disk_failure.tell(why);
+            let schedule = partition.write(self.now());
+            if let Some(reason) = partition.failure() {
+                self.logs.disk_failure.report(reason);
             }
             let tail_now = partition.tail_bytes();
             self.tail_bytes.set(self.tail_bytes.get().saturating_sub(tail) + tail_now);
@@ -305,27 +309,27 @@ impl ReplicaManager {
             self.count_written(written);
             if was_leader {
                 let records = partition.offsets().end.abs_diff(end);
-                self.counts().received(partition.topic_counters(), written, records);
+                self.counters().record_received(partition.topic_counters(), written, records);
             } else {
-                self.counts().copied_to_here.add(written);
+                self.counters().replication_received_bytes.add(written);
             }
-            wanted
+            schedule
         };
-        match wanted {
-            FlushWanted::Now => flush(&self.logs, partition),
-            FlushWanted::After(delay) => flush_after(&self.logs, partition, delay),
-            FlushWanted::Later => {}
+        match schedule {
+            FlushSchedule::Now => flush(&self.logs, partition),
+            FlushSchedule::After(delay) => flush_after(&self.logs, partition, delay),
+            FlushSchedule::Later => {}
         }
         self.track_files(partition);
-        if wanted != FlushWanted::Now {
-            self.list(partition);
+        if schedule != FlushSchedule::Now {
+            self.queue_for_flush(partition);
         }
     }
 
     /// Has the flusher look at a partition.
-    fn list(&self, partition: &PartitionRef) {
-        let was_listed = partition.borrow_mut().set_flush_listed(true);
-        if !was_listed {
+    fn queue_for_flush(&self, partition: &PartitionRef) {
+        let was_queued = partition.borrow_mut().set_flush_listed(true);
+        if !was_queued {
             self.unflushed.borrow_mut().push(Rc::clone(partition));
         }
     }
@@ -353,7 +357,7 @@ impl ReplicaManager {
     }
 
     /// Bounds what a power loss can take from topics that do not wait for the disk.
-    pub(crate) async fn flush_now_and_then(self: Rc<Self>) {
+    pub(crate) async fn run_periodic_flush(self: Rc<Self>) {
         loop {
             let interval = self.node.state().settings.broker.flush_interval_ms;
             self.node.world.clock.sleep(Duration::from_millis(interval.unsigned_abs())).await;
@@ -370,40 +374,40 @@ impl ReplicaManager {
     }
 
     /// Drops what retention says, forgets silent producers, closes idle files.
-    pub(crate) async fn housekeep(self: Rc<Self>) {
-        const STEP: Duration = Duration::from_secs(30);
-        let mut retain_at = self.now().tick;
+    pub(crate) async fn run_housekeeping(self: Rc<Self>) {
+        const CHECK_INTERVAL: Duration = Duration::from_secs(30);
+        let mut next_retention_at = self.now().tick;
         loop {
             let interval = self.node.state().settings.broker.log_retention_check_interval_ms;
             let interval = Duration::from_millis(interval.unsigned_abs());
-            self.node.world.clock.sleep(STEP.min(interval)).await;
+            self.node.world.clock.sleep(CHECK_INTERVAL.min(interval)).await;
             let now = self.now();
-            let retain = now.tick >= retain_at;
-            if retain {
-                retain_at = now.after(interval);
+            let is_retention_due = now.tick >= next_retention_at;
+            if is_retention_due {
+                next_retention_at = now.after(interval);
             }
             for partition in self.open_partitions() {
-                if retain {
+                if is_retention_due {
                     if partition.borrow().has_expired(now) {
                         self.roll(&partition).await;
                     }
-                    self.retain(&partition, now);
+                    self.apply_retention(&partition, now);
                 }
-                partition.borrow_mut().rest(now, IDLE);
+                partition.borrow_mut().close_files_if_idle(now, FILE_IDLE_TIMEOUT);
             }
             self.open_files.prune();
         }
     }
 
     /// Lets go of what need not be on this disk any more.
-    fn retain(self: &Rc<Self>, partition: &PartitionRef, now: Now) {
+    fn apply_retention(self: &Rc<Self>, partition: &PartitionRef, now: Now) {
         let removal = partition.borrow_mut().apply_retention(now);
         // Where all were due, what was known of producers has yet to be written.
         if removal.is_some() || partition.borrow().has_unwritten_snapshots() {
-            self.list(partition);
+            self.queue_for_flush(partition);
         }
         if let Some(removal) = removal {
-            self.remove(partition, removal);
+            self.remove_files(partition, removal);
         }
     }
 }

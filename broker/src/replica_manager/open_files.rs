@@ -12,7 +12,7 @@ use crate::node::Node;
 use crate::partition::{PartitionRef, flush};
 
 /// How often a write checks whether flushes have freed a file.
-const POLL: Duration = Duration::from_millis(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(1);
 /// After this time a write goes ahead anyway: flushes can stall, for example on a full disk.
 const WAIT_MAX: Duration = Duration::from_secs(1);
 
@@ -55,8 +55,8 @@ impl ReplicaManager {
     pub(super) async fn wait_for_files(&self) -> bool {
         let mut waited = Duration::ZERO;
         while self.open_files.is_full() && waited < WAIT_MAX {
-            self.node.world.clock.sleep(POLL).await;
-            waited += POLL;
+            self.node.world.clock.sleep(POLL_INTERVAL).await;
+            waited += POLL_INTERVAL;
             self.close_files_at_limit();
         }
         waited < WAIT_MAX

@@ -22,28 +22,29 @@ const INTERNAL_TIERING: [(&str, &str); 2] =
 /// The settings of the topic that was asked about last, in one and the same state: it may have thousands of partitions,
 /// which are asked about one after the other.
 #[derive(Default)]
-pub(crate) struct LastTopic(Option<(TopicId, TopicConfig)>);
+pub(crate) struct TopicConfigCache(Option<(TopicId, TopicConfig)>);
 
 impl ReplicaManager {
     /// What a partition obeys; `None` if there is none of that id on this broker.
     pub(crate) fn partition_settings(&self, state: &State, id: PartitionId) -> Option<Settings> {
-        self.settings_of_next(state, id, &mut LastTopic::default())
+        self.partition_settings_cached(state, id, &mut TopicConfigCache::default())
     }
 
     /// The same for one of many.
-    pub(crate) fn settings_of_next(
+    pub(crate) fn partition_settings_cached(
         &self,
         state: &State,
         id: PartitionId,
-        last: &mut LastTopic,
+        cache: &mut TopicConfigCache,
     ) -> Option<Settings> {
         let topic = state.image.topic_by_id(id.topic)?;
         let partition = topic.partition(id.index)?;
         if !partition.replicas.contains(&self.node.id) {
             return None;
         }
-        last.0 = last.0.take().filter(|(topic, _)| *topic == id.topic);
-        let (_, topic_config) = last.0.get_or_insert_with(|| (id.topic, resolved(state, topic)));
+        cache.0 = cache.0.take().filter(|(topic, _)| *topic == id.topic);
+        let (_, topic_config) =
+            cache.0.get_or_insert_with(|| (id.topic, resolve_topic_config(state, topic)));
         Some(Settings {
             log: Arc::new(log_config(topic_config, &state.settings.broker, id)),
             durability: topic.durability(topic_config, partition),
@@ -53,28 +54,31 @@ impl ReplicaManager {
                 .filter(|ms| *ms < state.settings.broker.flush_interval_ms.unsigned_abs())
                 .map(Duration::from_millis),
             min_insync_replicas: topic_config.min_insync_replicas,
-            sends_slowly: topic_config.leader_throttled_replicas.contains(id.index, self.node.id.0),
-            copies_slowly: topic_config
+            leader_throttled: topic_config
+                .leader_throttled_replicas
+                .contains(id.index, self.node.id.0),
+            follower_throttled: topic_config
                 .follower_throttled_replicas
                 .contains(id.index, self.node.id.0),
-            has_far_readers: state.settings.broker.replica_selector == ReplicaSelector::RackAware,
-            me: self.node.id,
-            place: partition.clone(),
+            follower_fetch_enabled: state.settings.broker.replica_selector
+                == ReplicaSelector::RackAware,
+            broker_id: self.node.id,
+            partition_state: partition.clone(),
             delete_delay: Duration::from_millis(topic_config.file_delete_delay_ms.unsigned_abs()),
-            tier: topic.tiers.get(&id.index).copied(),
+            tier: topic.manifest_pointers.get(&id.index).copied(),
             copy_lag_max_ms: topic_config.remote_copy_max_lag_ms,
             // Both, so that settings that could not be read are no order to remove anything.
-            leaves_bucket: !topic_config.remote_storage_enable
+            delete_remote_data: !topic_config.remote_storage_enable
                 && topic_config.remote_log_delete_on_disable,
-            is_copy: state.image.is_copy(),
+            is_read_only: state.image.is_read_only_copy(),
         })
     }
 }
 
-fn resolved(state: &State, topic: &Topic) -> TopicConfig {
+fn resolve_topic_config(state: &State, topic: &Topic) -> TopicConfig {
     let mut overrides = state.image.config(&Resource::Topic(Arc::clone(&topic.name)));
     let has_bucket = state.settings.broker.tier_bucket.is_some();
-    let may_copy = state.image.check_tiers().is_ok() && !state.image.is_copy();
+    let may_upload = state.image.check_tiered_storage().is_ok() && !state.image.is_read_only_copy();
     if &*topic.name == SCHEMA_REGISTRY {
         // Retention must never remove a schema, however the topic was created.
         Arc::make_mut(&mut overrides).insert("cleanup.policy".to_owned(), "compact".to_owned());
@@ -83,7 +87,7 @@ fn resolved(state: &State, topic: &Topic) -> TopicConfig {
         // Restored producer epochs could be older than those in the partitions, which would reject their producers.
         Arc::make_mut(&mut overrides)
             .insert("remote.storage.enable".to_owned(), "false".to_owned());
-    } else if is_internal(&topic.name) && has_bucket && may_copy {
+    } else if is_internal(&topic.name) && has_bucket && may_upload {
         let overrides = Arc::make_mut(&mut overrides);
         for (key, value) in INTERNAL_TIERING {
             overrides.entry(key.to_owned()).or_insert_with(|| value.to_owned());
@@ -92,6 +96,6 @@ fn resolved(state: &State, topic: &Topic) -> TopicConfig {
     // Overrides were checked when they were set; a newer version may have taken one that this one does not.
     state.settings.topic(&overrides).unwrap_or_else(|error| {
         tracing::error!(topic = %topic.name, %error, "ignoring an invalid topic setting");
-        state.settings.topic_as_known(&overrides)
+        state.settings.topic_lenient(&overrides)
     })
 }

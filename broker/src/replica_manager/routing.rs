@@ -61,12 +61,12 @@ impl ReplicaManager {
     }
 
     /// Reports a failed read, so that a corrupt log is replaced. Returns whether the caller should log the error.
-    pub(crate) fn read_failed(&self, id: PartitionId, error: &ReadError) -> bool {
-        if let Some(from) = error.damaged_from() {
-            let report = move |replicas: &Rc<Self>| replicas.found_damage(id, from);
+    pub(crate) fn report_read_error(&self, id: PartitionId, error: &ReadError) -> bool {
+        if let Some(from) = error.corrupt_segment_base() {
+            let report = move |replicas: &Rc<Self>| replicas.mark_corrupt(id, from);
             self.router.shard(id.shard(self.router.len())).send(Box::new(report));
         }
-        self.logs.damage.is_news(error)
+        self.logs.corrupt_reads.record(error)
     }
 }
 
@@ -90,13 +90,13 @@ impl LocalSizes for Router<ReplicaManager> {
     async fn partition_sizes(&self) -> BTreeMap<PartitionId, u64> {
         let mut sizes = BTreeMap::new();
         for index in 0..self.len() {
-            let sizes_there = self.shard(index).call(|replicas| {
+            let shard_sizes = self.shard(index).call(|replicas| {
                 let open = replicas.open_partitions();
                 let sizes = open.iter().map(|it| (it.borrow().id(), it.borrow().size_bytes()));
                 sizes.collect::<Vec<_>>()
             });
             // A shard that has ended has no partitions.
-            sizes.extend(sizes_there.await.unwrap_or_default());
+            sizes.extend(shard_sizes.await.unwrap_or_default());
         }
         sizes
     }

@@ -12,59 +12,59 @@ use crate::node::Node;
 /// Both directions.
 pub(crate) struct Throttles {
     /// What this broker sends.
-    pub(crate) leader: Pace,
+    pub(crate) leader: ReplicationQuota,
     /// What it copies.
-    pub(crate) follower: Pace,
+    pub(crate) follower: ReplicationQuota,
 }
 
 impl Default for Throttles {
     fn default() -> Self {
         Self {
-            leader: Pace::new(|broker| broker.leader_throttled_rate),
-            follower: Pace::new(|broker| broker.follower_throttled_rate),
+            leader: ReplicationQuota::new(|broker| broker.leader_throttled_rate),
+            follower: ReplicationQuota::new(|broker| broker.follower_throttled_rate),
         }
     }
 }
 
 /// One direction.
-pub(crate) struct Pace {
+pub(crate) struct ReplicationQuota {
     rate: fn(&BrokerConfig) -> Option<i64>,
-    owed: Mutex<Throttle>,
-    spent: Counter,
+    throttle: Mutex<Throttle>,
+    total_bytes: Counter,
 }
 
-impl Pace {
+impl ReplicationQuota {
     fn new(rate: fn(&BrokerConfig) -> Option<i64>) -> Self {
-        Self { rate, owed: Mutex::default(), spent: Counter::default() }
+        Self { rate, throttle: Mutex::default(), total_bytes: Counter::default() }
     }
 
     /// How many bytes may be copied now; or when to look again.
-    pub(crate) fn ask(&self, node: &Node) -> Result<u64, Duration> {
+    pub(crate) fn available(&self, node: &Node) -> Result<u64, Duration> {
         match self.rate(node) {
-            Some(rate) => self.owed().ask(rate, node.now()),
+            Some(rate) => self.throttle().available(rate, node.now()),
             None => Ok(u64::MAX),
         }
     }
 
     /// So many were.
-    pub(crate) fn spend(&self, node: &Node, bytes: usize) {
+    pub(crate) fn record(&self, node: &Node, bytes: usize) {
         if let Some(rate) = self.rate(node) {
-            self.owed().spend(bytes as u64, rate, node.now());
-            self.spent.add(bytes as u64);
+            self.throttle().record(bytes as u64, rate, node.now());
+            self.total_bytes.add(bytes as u64);
         }
     }
 
     /// How many bytes were copied under it, since the start.
-    pub(crate) fn spent(&self) -> u64 {
-        self.spent.get()
+    pub(crate) fn total_bytes(&self) -> u64 {
+        self.total_bytes.get()
     }
 
     fn rate(&self, node: &Node) -> Option<u64> {
         (self.rate)(&node.state().settings.broker).map(i64::unsigned_abs)
     }
 
-    fn owed(&self) -> MutexGuard<'_, Throttle> {
+    fn throttle(&self) -> MutexGuard<'_, Throttle> {
         // Whoever panicked in between left a count that is as good as before.
-        self.owed.lock().unwrap_or_else(PoisonError::into_inner)
+        self.throttle.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -8,56 +8,56 @@ use std::time::Duration;
 use engine::TopicPartition;
 use engine::replication::replica::Truncation;
 use storage::Checkpoint;
-use world::tasks::{Pool, Turns, blocking, spawn_local};
+use world::tasks::{PeriodicYield, Pool, blocking, spawn_local};
 
-use super::{ReplicaManager, WRITES_AT_ONCE};
+use super::{ReplicaManager, WRITES_PER_YIELD};
 use crate::log_manager::strays;
-use crate::partition::{PartitionRef, jobs_ended};
+use crate::partition::{PartitionRef, wait_for_jobs};
 
 /// Pause before checkpoints that could not be written are written again.
-const CHECKPOINT_PAUSE: Duration = Duration::from_secs(1);
+const CHECKPOINT_RETRY_BACKOFF: Duration = Duration::from_secs(1);
 
 /// Has the logs that are due cut. Others are copied meanwhile.
-pub(crate) fn truncate_logs(replicas: &Rc<ReplicaManager>, due: Vec<PartitionRef>) {
-    if !due.is_empty() {
+pub(crate) fn truncate_logs(replicas: &Rc<ReplicaManager>, partitions: Vec<PartitionRef>) {
+    if !partitions.is_empty() {
         let replicas = Rc::clone(replicas);
-        spawn_local(async move { cut(&replicas, &due).await });
+        spawn_local(async move { run_truncations(&replicas, &partitions).await });
     }
 }
 
 /// Cuts logs, once the checkpoints claim nothing of what goes: a recovery point beyond its end would make a log that was
 /// killed after its cut look damaged. After most changes of leaders they do not; else one write lowers what they say of
 /// all of them. Where logs begin anew is written after it.
-pub(crate) async fn cut(replicas: &Rc<ReplicaManager>, due: &[PartitionRef]) {
+pub(crate) async fn run_truncations(replicas: &Rc<ReplicaManager>, partitions: &[PartitionRef]) {
     let mut planned = Vec::new();
-    for partition in due {
+    for partition in partitions {
         let plan = partition.borrow().planned_truncation();
         match plan {
             Some(plan) => planned.push((partition, plan)),
             None => replicas.resume(partition),
         }
     }
-    if !planned.is_empty() && !may_cut(replicas, &planned).await {
-        checkpoints_written(replicas).await;
+    if !planned.is_empty() && !checkpoints_allow_truncation(replicas, &planned).await {
+        write_checkpoints(replicas).await;
     }
-    let mut turns = Turns::after_each(WRITES_AT_ONCE);
+    let mut yielder = PeriodicYield::every(WRITES_PER_YIELD);
     let mut restarted = Vec::new();
     for (partition, plan) in planned {
         // A flush would write down what is cut, a removal meet files of a log that begins anew.
-        jobs_ended(partition).await;
+        wait_for_jobs(partition).await;
         truncate(replicas, partition, plan).await;
-        if let Some(why) = partition.borrow().failure() {
-            replicas.logs.disk_failure.tell(why);
+        if let Some(reason) = partition.borrow().failure() {
+            replicas.logs.disk_failure.report(reason);
         }
         if partition.borrow().needs_checkpoint(plan) {
             restarted.push((partition, plan));
         } else {
             replicas.resume(partition);
         }
-        turns.step().await;
+        yielder.step().await;
     }
     if !restarted.is_empty() {
-        checkpoints_written(replicas).await;
+        write_checkpoints(replicas).await;
     }
     for (partition, plan) in restarted {
         partition.borrow_mut().checkpointed(plan);
@@ -69,8 +69,8 @@ impl ReplicaManager {
     /// Tells the shard's services that a replica no longer waits for a change to its log, and may lead or fetch.
     pub(super) fn resume(self: &Rc<Self>, partition: &PartitionRef) {
         // A closed partition's id may belong to a new replica.
-        if partition.borrow().is_here() {
-            self.settle_in(partition);
+        if partition.borrow().is_attached() {
+            self.announce_change(partition);
             let id = partition.borrow().id();
             self.notify(|listener| listener.on_truncated(id));
         }
@@ -81,32 +81,35 @@ async fn truncate(replicas: &Rc<ReplicaManager>, partition: &PartitionRef, plan:
     let Some(mut job) = partition.borrow_mut().start_truncation(plan) else { return };
     let (logs, offsets) = (&replicas.logs, partition.borrow().offsets());
     let committed_from = plan.is_committed.then_some(if plan.is_full() { 0 } else { plan.to });
-    let aside = committed_from.map(|_| {
-        let unique = replicas.node.world.dice.next_u64("truncated-folder");
-        logs.log_dir.stray_for_truncation(partition.borrow().name(), unique)
+    let stray_dir = committed_from.map(|_| {
+        let suffix = replicas.node.world.rng.next_u64("truncated-folder");
+        logs.log_dir.stray_for_truncation(partition.borrow().name(), suffix)
     });
-    if let Some(aside) = &aside {
-        job = job.setting_aside(aside.clone());
+    if let Some(stray_dir) = &stray_dir {
+        job = job.with_stray_dir(stray_dir.clone());
     }
     let ticket = blocking(&*replicas.node.world.tasks, Pool::Flush, move || job.run()).await;
-    let before = partition.borrow().size_bytes();
+    let previous_size = partition.borrow().size_bytes();
     partition.borrow_mut().complete_truncation(ticket);
-    replicas.logs.storage.remove(before.saturating_sub(partition.borrow().size_bytes()));
-    if let Some((from, aside)) = committed_from.zip(aside) {
+    replicas.logs.storage.remove(previous_size.saturating_sub(partition.borrow().size_bytes()));
+    if let Some((from, stray_dir)) = committed_from.zip(stray_dir) {
         let records = u64::try_from(offsets.high_watermark - from.max(offsets.start)).unwrap_or(0);
         logs.truncated_committed.add(records);
         let name = partition.borrow().name().clone();
-        tracing::warn!(partition = %name, records, path = %aside.display(), "set truncated records aside for a week");
-        logs.log_dir.add_stray(aside);
+        tracing::warn!(partition = %name, records, path = %stray_dir.display(), "set truncated records aside for a week");
+        logs.log_dir.add_stray(stray_dir);
         let logs = Arc::clone(logs);
-        spawn_local(async move { strays::look(&logs).await });
+        spawn_local(async move { strays::delete_expired(&logs).await });
     }
     // Flushes were skipped meanwhile.
-    replicas.list(partition);
+    replicas.queue_for_flush(partition);
 }
 
 /// Whether the checkpoint files allow for the cuts as they are. Who writes them from now on knows of these.
-async fn may_cut(replicas: &ReplicaManager, planned: &[(&PartitionRef, Truncation)]) -> bool {
+async fn checkpoints_allow_truncation(
+    replicas: &ReplicaManager,
+    planned: &[(&PartitionRef, Truncation)],
+) -> bool {
     let by_name: BTreeMap<TopicPartition, _> =
         planned.iter().map(|entry| (entry.0.borrow().name().clone(), entry)).collect();
     let written = replicas.checkpoints.last_written().await;
@@ -119,12 +122,12 @@ async fn may_cut(replicas: &ReplicaManager, planned: &[(&PartitionRef, Truncatio
     written.iter().flatten().filter(allows).count() == planned.len()
 }
 
-pub(crate) async fn checkpoints_written(replicas: &ReplicaManager) {
+pub(crate) async fn write_checkpoints(replicas: &ReplicaManager) {
     while let Err(error) = replicas.checkpoints.write().await {
         tracing::warn!(
             %error,
             "cannot write log checkpoints; replication is paused until they are written"
         );
-        replicas.node.world.clock.sleep(CHECKPOINT_PAUSE).await;
+        replicas.node.world.clock.sleep(CHECKPOINT_RETRY_BACKOFF).await;
     }
 }

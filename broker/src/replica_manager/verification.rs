@@ -6,9 +6,9 @@ use std::time::Duration;
 use engine::Offset;
 use storage::ReadRequest;
 use wire::record::Batches;
-use world::tasks::{Pool, Turns, blocking};
+use world::tasks::{PeriodicYield, Pool, blocking};
 
-use super::{ReplicaManager, WRITES_AT_ONCE};
+use super::{ReplicaManager, WRITES_PER_YIELD};
 use crate::partition::Location;
 use crate::partition::PartitionRef;
 
@@ -26,15 +26,15 @@ impl ReplicaManager {
             let mut partitions = self.open_partitions();
             // Progress is not stored, so a broker that restarts often must not always begin with the same logs.
             let first =
-                self.node.world.dice.next_u64("verified-log") % partitions.len().max(1) as u64;
+                self.node.world.rng.next_u64("verified-log") % partitions.len().max(1) as u64;
             partitions.rotate_left(first as usize);
-            let mut turns = Turns::after_each(WRITES_AT_ONCE);
+            let mut yielder = PeriodicYield::every(WRITES_PER_YIELD);
             for partition in partitions {
                 let (mut from, end) = (0, partition.borrow().offsets().high_watermark);
                 while let Some(next) = self.verify_next(&partition, from, end).await {
                     from = next;
                 }
-                turns.step().await;
+                yielder.step().await;
             }
         }
     }
@@ -49,7 +49,7 @@ impl ReplicaManager {
         let rate = self.node.state().settings.broker.log_verify_bytes_per_second;
         let (id, from, read) = {
             let mut partition = partition.borrow_mut();
-            if rate == 0 || !partition.is_here() || partition.is_end_changing() {
+            if rate == 0 || !partition.is_attached() || partition.is_end_changing() {
                 return None;
             }
             let offsets = partition.offsets();
@@ -63,7 +63,7 @@ impl ReplicaManager {
         {
             Ok(pieces) => pieces,
             Err(error) => {
-                if partition.borrow().is_here() && self.read_failed(id, &error) {
+                if partition.borrow().is_attached() && self.report_read_error(id, &error) {
                     tracing::error!(partition = %partition.borrow().name(), %error, "log verification failed");
                 }
                 return None;

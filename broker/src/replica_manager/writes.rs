@@ -9,10 +9,10 @@ use storage::WriteJob;
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 use world::Pool;
-use world::tasks::{Turns, blocking, spawn_local};
+use world::tasks::{PeriodicYield, blocking, spawn_local};
 
 use super::ReplicaManager;
-use crate::partition::{PartitionRef, current_flush_ended, flush_all};
+use crate::partition::{PartitionRef, flush_all, wait_for_current_flush};
 
 /// A write on the shard that takes this long has probably waited for the journal or for writeback.
 const STALL: Duration = Duration::from_millis(10);
@@ -115,7 +115,7 @@ impl ReplicaManager {
             let due = self.unflushed.borrow().clone();
             flush_all(&self.logs, due.clone()).await;
             for partition in &due {
-                current_flush_ended(partition).await;
+                wait_for_current_flush(partition).await;
             }
             // The periodic checkpoint reports failures.
             let _ = self.checkpoints.write().await;
@@ -123,12 +123,12 @@ impl ReplicaManager {
     }
 
     pub(crate) async fn expire_read_caches(self: Rc<Self>) {
-        let mut turns = Turns::after_each(1024);
+        let mut yielder = PeriodicYield::every(1024);
         loop {
             self.node.world.clock.sleep(READ_CACHE_INTERVAL).await;
             for partition in self.open_partitions() {
                 partition.borrow_mut().expire_read_caches();
-                turns.step().await;
+                yielder.step().await;
             }
         }
     }

@@ -5,26 +5,28 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::{Rc, Weak};
 use std::time::Duration;
 
+use engine::fetch_session::PartitionFetch;
 use engine::metadata::is_internal;
-use engine::session::Wanted;
 use wire::fetch::request::ReplicaState;
 use wire::{FetchRequest, FetchResponse};
-use world::tasks::{Turns, spawn_local};
+use world::tasks::{PeriodicYield, spawn_local};
 
-use super::session::{Session, id};
+use super::session::{FetchSessionClient, partition_id};
 use crate::ids::PartitionId;
-use crate::partition::{Copied, Counts, FetcherKey, PartitionRef, flush_all, flushed};
+use crate::partition::{
+    FetchOutcome, FetcherKey, FlushPolicy, PartitionRef, flush_all, wait_until_flushed,
+};
 use crate::peer::Purpose;
-use crate::replica_manager::{ReplicaManager, WRITES_AT_ONCE, checkpoints_written, truncate_logs};
-use crate::tier::{RemoteLogManager, begin_behind};
+use crate::replica_manager::{ReplicaManager, WRITES_PER_YIELD, truncate_logs, write_checkpoints};
+use crate::tier::{RemoteLogManager, reset_to_remote_end};
 
 /// A leader that takes so much longer than it was told to wait is gone, or cut off.
-const TIMEOUT: Duration = Duration::from_secs(2);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// So much is asked for over any link.
-const PORTION_MIN: i32 = 64 << 10;
+const RESPONSE_BYTES_MIN: i32 = 64 << 10;
 /// Pauses after a failure: doubled each time, up to the longest.
-const PAUSE_MIN: Duration = Duration::from_millis(20);
-const PAUSE_MAX: Duration = Duration::from_secs(1);
+const BACKOFF_MIN: Duration = Duration::from_millis(20);
+const BACKOFF_MAX: Duration = Duration::from_secs(1);
 /// How long an interrupted Fetch may take before its connection is replaced. Older leaders ignore the interruption.
 const INTERRUPT_TIMEOUT: Duration = Duration::from_millis(100);
 
@@ -33,49 +35,51 @@ pub(super) struct Fetcher {
     key: FetcherKey,
     replicas: Weak<ReplicaManager>,
     remote_log: Rc<RemoteLogManager>,
-    followed: RefCell<BTreeMap<PartitionId, PartitionRef>>,
+    partitions: RefCell<BTreeMap<PartitionId, PartitionRef>>,
     /// Those of which other things may be wanted than the leader was told: thousands are idle, and cost
     /// nothing.
-    touched: RefCell<BTreeSet<PartitionId>>,
+    dirty: RefCell<BTreeSet<PartitionId>>,
     /// Those of which no records are asked for now, and will be: at a monotonic time, if it is known.
     paused: RefCell<BTreeMap<PartitionId, Option<Duration>>>,
     /// Counts changes of `followed`.
     generation: Cell<u64>,
     /// How many bytes come in time, as far as is known.
-    portion: Cell<i32>,
+    response_bytes_max: Cell<i32>,
     /// `followed` or `touched` has changed.
     changed: tokio::sync::Notify,
     stopped: Cell<bool>,
 }
 
 /// Why a connection is not used on.
-enum Left {
+enum Disconnect {
     /// Other partitions are to be copied: the leader may keep a Fetch that names the old ones for long.
-    Changed,
+    Reconnect,
     Failed(client::Error),
     /// The leader's address is not known, or the broker stops.
-    Nowhere,
+    NoAddress,
 }
 
-fn wait(request: &FetchRequest) -> Duration {
+fn max_wait(request: &FetchRequest) -> Duration {
     Duration::from_millis(u64::from(request.max_wait_ms.unsigned_abs()))
 }
 
 /// How many bytes to ask for after so many: half as many if no answer came in time, more if one was that large and came
 /// early. Over a slow link, or one that many share, an answer as large as is allowed would never be there in time.
-fn next_portion(asked: i32, answer: Option<(usize, Duration)>) -> i32 {
-    let is_full = |bytes: usize| i32::try_from(bytes).map_or(true, |bytes| bytes >= asked / 2);
-    let next = match answer {
-        None => asked / 2,
-        Some((bytes, took)) if took < TIMEOUT / 2 && is_full(bytes) => asked.saturating_mul(2),
-        Some(_) => asked,
+fn next_response_limit(limit: i32, response: Option<(usize, Duration)>) -> i32 {
+    let is_full = |bytes: usize| i32::try_from(bytes).map_or(true, |bytes| bytes >= limit / 2);
+    let next = match response {
+        None => limit / 2,
+        Some((bytes, elapsed)) if elapsed < RESPONSE_TIMEOUT / 2 && is_full(bytes) => {
+            limit.saturating_mul(2)
+        }
+        Some(_) => limit,
     };
-    next.max(PORTION_MIN)
+    next.max(RESPONSE_BYTES_MIN)
 }
 
-fn bytes_in(answer: &FetchResponse) -> usize {
-    let partitions = answer.responses.iter().flat_map(|topic| &topic.partitions);
-    partitions.filter_map(|data| data.records.as_ref()).map(wire::Records::len).sum()
+fn record_bytes(response: &FetchResponse) -> usize {
+    let entries = response.responses.iter().flat_map(|topic| &topic.partitions);
+    entries.filter_map(|data| data.records.as_ref()).map(wire::Records::len).sum()
 }
 
 impl Fetcher {
@@ -88,11 +92,11 @@ impl Fetcher {
             key,
             replicas: Rc::downgrade(replicas),
             remote_log: Rc::clone(remote_log),
-            followed: RefCell::default(),
-            touched: RefCell::default(),
+            partitions: RefCell::default(),
+            dirty: RefCell::default(),
             paused: RefCell::default(),
             generation: Cell::new(0),
-            portion: Cell::new(i32::MAX),
+            response_bytes_max: Cell::new(i32::MAX),
             changed: tokio::sync::Notify::new(),
             stopped: Cell::new(false),
         });
@@ -101,110 +105,116 @@ impl Fetcher {
     }
 
     pub(super) fn add(&self, id: PartitionId, partition: PartitionRef) {
-        self.followed.borrow_mut().insert(id, partition);
-        self.ask_anew(id);
+        self.partitions.borrow_mut().insert(id, partition);
+        self.refetch(id);
     }
 
     pub(super) fn remove(&self, id: PartitionId) {
-        self.followed.borrow_mut().remove(&id);
-        self.ask_anew(id);
+        self.partitions.borrow_mut().remove(&id);
+        self.refetch(id);
     }
 
     /// Does not wait for the answer to a Fetch that the leader may keep for long.
-    pub(super) fn ask_anew(&self, id: PartitionId) {
-        self.touch(id);
-        self.change();
+    pub(super) fn refetch(&self, id: PartitionId) {
+        self.mark_dirty(id);
+        self.bump_generation();
     }
 
     /// The partition may have another leader epoch.
-    pub(super) fn touch(&self, id: PartitionId) {
-        self.touched.borrow_mut().insert(id);
+    pub(super) fn mark_dirty(&self, id: PartitionId) {
+        self.dirty.borrow_mut().insert(id);
         self.changed.notify_one();
     }
 
     pub(super) fn stop(&self) {
         self.stopped.set(true);
-        self.followed.borrow_mut().clear();
-        self.change();
+        self.partitions.borrow_mut().clear();
+        self.bump_generation();
     }
 
-    fn change(&self) {
+    fn bump_generation(&self) {
         self.generation.set(self.generation.get() + 1);
         self.changed.notify_one();
     }
 
     async fn run(self: Rc<Self>) {
-        let mut pause = PAUSE_MIN;
+        let mut backoff = BACKOFF_MIN;
         while !self.stopped.get() {
-            if self.followed.borrow().is_empty() {
+            if self.partitions.borrow().is_empty() {
                 self.changed.notified().await;
                 continue;
             }
             let Some(replicas) = self.replicas.upgrade() else { return };
-            match self.copy(&replicas, &mut pause).await {
-                Left::Changed => {}
-                Left::Failed(error) => {
+            match self.fetch_on_connection(&replicas, &mut backoff).await {
+                Disconnect::Reconnect => {}
+                Disconnect::Failed(error) => {
                     tracing::debug!(
                         leader = self.key.leader.0,
                         %error,
                         "cannot fetch from the leader; retrying"
                     );
-                    replicas.node.world.clock.sleep(pause).await;
-                    pause = (pause * 2).min(PAUSE_MAX);
+                    replicas.node.world.clock.sleep(backoff).await;
+                    backoff = (backoff * 2).min(BACKOFF_MAX);
                 }
-                Left::Nowhere => replicas.node.world.clock.sleep(PAUSE_MAX).await,
+                Disconnect::NoAddress => replicas.node.world.clock.sleep(BACKOFF_MAX).await,
             }
         }
     }
 
     /// Copies over one connection until it has to be left.
-    async fn copy(&self, replicas: &Rc<ReplicaManager>, pause: &mut Duration) -> Left {
+    async fn fetch_on_connection(
+        &self,
+        replicas: &Rc<ReplicaManager>,
+        backoff: &mut Duration,
+    ) -> Disconnect {
         let Some((host, port)) = replicas.node.address_of(self.key.leader) else {
-            return Left::Nowhere;
+            return Disconnect::NoAddress;
         };
         let connection = match replicas.node.peers.connect(&host, port, Purpose::Replication).await
         {
             Ok(connection) => connection,
-            Err(error) => return Left::Failed(error),
+            Err(error) => return Disconnect::Failed(error),
         };
-        let mut session = Session::default();
+        let mut session = FetchSessionClient::default();
 
         loop {
-            if self.stopped.get() || self.followed.borrow().is_empty() || connection.is_expiring() {
-                return Left::Changed;
+            if self.stopped.get() || self.partitions.borrow().is_empty() || connection.is_expiring()
+            {
+                return Disconnect::Reconnect;
             }
-            self.flush_what_counts(replicas, session.is_new()).await;
+            self.flush_before_fetch(replicas, session.is_new()).await;
             // What was added or taken until now is told by this Fetch.
             let generation = self.generation.get();
-            let Some(request) = self.request(replicas, &mut session) else {
+            let Some(request) = self.build_request(replicas, &mut session) else {
                 // Each partition was refused or is throttled for a while, waits to be cut, or there is no room for it.
-                self.until_wanted(replicas).await;
+                self.wait_for_work(replicas).await;
                 continue;
             };
-            let asked_at = replicas.node.now().tick;
-            let answer = tokio::select! {
+            let sent_at = replicas.node.now().tick;
+            let response = tokio::select! {
                 biased;
-                answer = connection.ask(&request, TIMEOUT + wait(&request)) => answer,
-                () = self.interrupt(replicas, generation, &connection) => return Left::Changed,
+                response = connection.send(&request, RESPONSE_TIMEOUT + max_wait(&request)) => response,
+                () = self.interrupt(replicas, generation, &connection) => return Disconnect::Reconnect,
             };
-            let answer = match answer {
-                Ok(answer) => answer,
+            let response = match response {
+                Ok(response) => response,
                 Err(error) => {
                     if matches!(error, client::Error::TimedOut { .. }) {
-                        self.portion.set(next_portion(request.max_bytes, None));
+                        self.response_bytes_max.set(next_response_limit(request.max_bytes, None));
                     }
-                    return Left::Failed(error);
+                    return Disconnect::Failed(error);
                 }
             };
-            let came = (bytes_in(&answer), replicas.node.now().tick.saturating_sub(asked_at));
-            self.portion.set(next_portion(request.max_bytes, Some(came)));
-            if answer.error_code == 0 {
-                *pause = PAUSE_MIN;
-                self.take(replicas, &session, &answer).await;
+            let received =
+                (record_bytes(&response), replicas.node.now().tick.saturating_sub(sent_at));
+            self.response_bytes_max.set(next_response_limit(request.max_bytes, Some(received)));
+            if response.error_code == 0 {
+                *backoff = BACKOFF_MIN;
+                self.process_response(replicas, &session, &response).await;
             } else {
-                replicas.node.world.clock.sleep(PAUSE_MIN).await;
+                replicas.node.world.clock.sleep(BACKOFF_MIN).await;
             }
-            session.answered(&answer);
+            session.on_response(&response);
         }
     }
 
@@ -219,21 +229,21 @@ impl Fetcher {
         while self.generation.get() == generation {
             self.changed.notified().await;
         }
-        if !self.followed.borrow().is_empty() {
+        if !self.partitions.borrow().is_empty() {
             let request = wire::ApiVersionsRequest::default();
             tokio::select! {
                 biased;
-                _ = connection.ask_at(&request, 0, TIMEOUT) => {}
+                _ = connection.send_with_version(&request, 0, RESPONSE_TIMEOUT) => {}
                 () = replicas.node.world.clock.sleep(INTERRUPT_TIMEOUT) => {}
             }
         }
     }
 
     /// Completes when something may be wanted again.
-    async fn until_wanted(&self, replicas: &ReplicaManager) {
-        let resumes = self.resumes_at();
+    async fn wait_for_work(&self, replicas: &ReplicaManager) {
+        let next_resume = self.resumes_at();
         let resumed = async {
-            match resumes {
+            match next_resume {
                 Some(at) => replicas.node.world.clock.sleep_until(at).await,
                 None => std::future::pending().await,
             }
@@ -251,24 +261,30 @@ impl Fetcher {
     }
 
     /// `None` while nothing can be asked for.
-    fn request(&self, replicas: &ReplicaManager, session: &mut Session) -> Option<FetchRequest> {
+    fn build_request(
+        &self,
+        replicas: &ReplicaManager,
+        session: &mut FetchSessionClient,
+    ) -> Option<FetchRequest> {
         let state = replicas.node.state();
         let broker = &state.settings.broker;
-        let wishes = self.wishes(replicas, session.is_new());
-        if !session.would_want(&wishes) {
+        let params = self.fetch_params(replicas, session.is_new());
+        if !session.has_partitions_after(&params) {
             return None;
         }
         // Not before the leader is told: what has left this fetcher it would go on to send, and to count at its old offset.
-        self.touched.borrow_mut().clear();
+        self.dirty.borrow_mut().clear();
         // Those that are paused are asked for again in time.
         let max_wait_ms = match self.resumes_at() {
             None => broker.replica_fetch_wait_max_ms,
             Some(at) => {
-                let left = at.saturating_sub(replicas.node.now().tick).as_millis() + 1;
-                broker.replica_fetch_wait_max_ms.min(i32::try_from(left).unwrap_or(i32::MAX))
+                let remaining_ms = at.saturating_sub(replicas.node.now().tick).as_millis() + 1;
+                broker
+                    .replica_fetch_wait_max_ms
+                    .min(i32::try_from(remaining_ms).unwrap_or(i32::MAX))
             }
         };
-        let told = session.tell(wishes);
+        let update = session.update(params);
         Some(FetchRequest {
             replica_state: ReplicaState {
                 replica_id: replicas.node.id.0,
@@ -277,141 +293,148 @@ impl Fetcher {
             },
             max_wait_ms,
             min_bytes: 1,
-            max_bytes: broker.replica_fetch_response_max_bytes.min(self.portion.get()),
-            session_id: told.session_id,
-            session_epoch: told.session_epoch,
-            topics: told.topics,
-            forgotten_topics_data: told.forgotten,
+            max_bytes: broker.replica_fetch_response_max_bytes.min(self.response_bytes_max.get()),
+            session_id: update.session_id,
+            session_epoch: update.session_epoch,
+            topics: update.topics,
+            forgotten_topics_data: update.forgotten,
             ..Default::default()
         })
     }
 
     /// Of which partitions the wish may have changed: all, if the leader knows nothing.
-    fn to_look_at(&self, of_all: bool) -> BTreeSet<PartitionId> {
-        if of_all {
-            return self.followed.borrow().keys().copied().collect();
+    fn candidates(&self, is_full_fetch: bool) -> BTreeSet<PartitionId> {
+        if is_full_fetch {
+            return self.partitions.borrow().keys().copied().collect();
         }
-        let (touched, paused) = (self.touched.borrow(), self.paused.borrow());
-        touched.iter().chain(paused.keys()).copied().collect()
+        let (dirty, paused) = (self.dirty.borrow(), self.paused.borrow());
+        dirty.iter().chain(paused.keys()).copied().collect()
     }
 
     /// Completes when all is on disk that must be before it may be asked for what follows.
-    async fn flush_what_counts(&self, replicas: &ReplicaManager, of_all: bool) {
-        if self.key.counts == Counts::Written {
+    async fn flush_before_fetch(&self, replicas: &ReplicaManager, is_full_fetch: bool) {
+        if self.key.flush_policy == FlushPolicy::NoFlush {
             return;
         }
         let due: Vec<PartitionRef> = {
-            let followed = self.followed.borrow();
-            let looked_at = self.to_look_at(of_all).into_iter();
-            let known = looked_at.filter_map(|id| followed.get(&id));
-            known.filter(|one| one.borrow().is_to_be_flushed()).cloned().collect()
+            let partitions = self.partitions.borrow();
+            let candidates = self.candidates(is_full_fetch).into_iter();
+            let assigned = candidates.filter_map(|id| partitions.get(&id));
+            assigned.filter(|it| it.borrow().must_flush_before_fetch()).cloned().collect()
         };
         flush_all(&replicas.logs, due.clone()).await;
         for partition in due {
-            flushed(&replicas.logs, &partition).await;
+            wait_until_flushed(&replicas.logs, &partition).await;
         }
     }
 
     /// What is wanted of the partitions where that may have changed; of all, if the leader knows nothing.
-    fn wishes(
+    fn fetch_params(
         &self,
         replicas: &ReplicaManager,
-        of_all: bool,
-    ) -> BTreeMap<PartitionId, Option<Wanted>> {
-        let (now, saves_room) = (replicas.node.now(), replicas.saves_room());
+        is_full_fetch: bool,
+    ) -> BTreeMap<PartitionId, Option<PartitionFetch>> {
+        let (now, is_low_on_space) = (replicas.node.now(), replicas.is_low_on_space());
         // For 0 bytes nothing is copied. A leader sends one batch however little is asked for (KIP-74).
         let max_bytes = replicas.node.state().settings.broker.replica_fetch_max_bytes.max(1);
-        let looked_at = self.to_look_at(of_all);
-        let followed = self.followed.borrow();
+        let candidates = self.candidates(is_full_fetch);
+        let partitions = self.partitions.borrow();
         let mut paused = self.paused.borrow_mut();
-        let before = std::mem::take(&mut *paused);
-        let wish = |id: PartitionId| {
+        let previously_paused = std::mem::take(&mut *paused);
+        let next = |id: PartitionId| {
             // One that is not followed any more is to be forgotten.
-            let Some(partition) = followed.get(&id) else { return (id, None) };
+            let Some(partition) = partitions.get(&id) else { return (id, None) };
             let mut partition = partition.borrow_mut();
-            if saves_room && !is_internal(&partition.name().topic) {
+            if is_low_on_space && !is_internal(&partition.name().topic) {
                 // Now and then it is asked for without records: that the leader's log begins later by now may make room.
-                let asks_at = before.get(&id).copied().flatten().filter(|at| *at > now.tick);
-                let wish = if asks_at.is_none() { partition.wants_copied(now, 0) } else { None };
-                paused.insert(id, asks_at.or(Some(now.after(PAUSE_MAX))));
-                return (id, wish);
+                let probe_at =
+                    previously_paused.get(&id).copied().flatten().filter(|at| *at > now.tick);
+                let next = if probe_at.is_none() { partition.next_fetch(now, 0) } else { None };
+                paused.insert(id, probe_at.or(Some(now.after(BACKOFF_MAX))));
+                return (id, next);
             }
-            let slowly =
-                partition.copies_slowly().then(|| replicas.throttles.follower.ask(&replicas.node));
-            let max_bytes = match slowly {
+            let throttle = partition
+                .is_follower_throttled()
+                .then(|| replicas.throttles.follower.available(&replicas.node));
+            let max_bytes = match throttle {
                 None => Ok(max_bytes),
                 Some(Ok(bytes)) => {
                     Ok(i32::try_from(bytes).map_or(max_bytes, |it| it.min(max_bytes)))
                 }
                 // Somebody may raise the rate before.
-                Some(Err(at)) => Err(at.min(now.after(PAUSE_MAX))),
+                Some(Err(at)) => Err(at.min(now.after(BACKOFF_MAX))),
             };
-            let (wish, resumes_at) = match max_bytes {
+            let (next, resumes_at) = match max_bytes {
                 Ok(max_bytes) => {
-                    (partition.wants_copied(now, max_bytes), partition.refused_until(now))
+                    (partition.next_fetch(now, max_bytes), partition.fetch_backoff_until(now))
                 }
                 Err(at) => (None, Some(at)),
             };
-            if wish.is_none() {
+            if next.is_none() {
                 paused.insert(id, resumes_at);
             }
-            (id, wish)
+            (id, next)
         };
-        looked_at.into_iter().map(wish).collect()
+        candidates.into_iter().map(next).collect()
     }
 
     /// Appends what came, partition by partition.
-    async fn take(&self, replicas: &Rc<ReplicaManager>, session: &Session, answer: &FetchResponse) {
+    async fn process_response(
+        &self,
+        replicas: &Rc<ReplicaManager>,
+        session: &FetchSessionClient,
+        response: &FetchResponse,
+    ) {
         let now = replicas.now();
-        let (mut cut, mut has_moved) = (Vec::new(), false);
-        let mut turns = Turns::after_each(WRITES_AT_ONCE);
+        let (mut to_truncate, mut start_advanced) = (Vec::new(), false);
+        let mut yielder = PeriodicYield::every(WRITES_PER_YIELD);
         let mut writing = Vec::new();
-        for topic in &answer.responses {
+        for topic in &response.responses {
             for data in &topic.partitions {
-                let id = id(topic.topic_id, data.partition_index);
-                let Some(partition) = self.followed.borrow().get(&id).cloned() else { continue };
-                let Some(asked) = session.asked(id) else { continue };
-                self.touch(id);
+                let id = partition_id(topic.topic_id, data.partition_index);
+                let Some(partition) = self.partitions.borrow().get(&id).cloned() else { continue };
+                let Some(params) = session.params(id) else { continue };
+                self.mark_dirty(id);
                 let bytes = data.records.as_ref().map_or(0, wire::Records::len);
-                if bytes > 0 && partition.borrow().copies_slowly() {
-                    replicas.throttles.follower.spend(&replicas.node, bytes);
+                if bytes > 0 && partition.borrow().is_follower_throttled() {
+                    replicas.throttles.follower.record(&replicas.node, bytes);
                 }
-                let copied = partition.borrow_mut().append_as_follower(asked, data, now);
-                if let Some(why) = partition.borrow().failure() {
-                    replicas.logs.disk_failure.tell(why);
+                let outcome = partition.borrow_mut().append_as_follower(params, data, now);
+                if let Some(error) = partition.borrow().failure() {
+                    replicas.logs.disk_failure.report(error);
                 }
-                match copied {
-                    Copied::Nothing => {}
-                    Copied::Records => {
+                match outcome {
+                    FetchOutcome::NoRecords => {}
+                    FetchOutcome::Records => {
                         let task = replicas.start_write(&partition);
-                        turns.step().await;
+                        yielder.step().await;
                         if let Some(task) = task {
                             writing.push((task, partition));
                             continue;
                         }
                     }
-                    Copied::Cut => {
-                        cut.push(partition);
+                    FetchOutcome::Truncate => {
+                        to_truncate.push(partition);
                         continue;
                     }
-                    Copied::Behind => {
-                        begin_behind(&self.remote_log, &partition);
+                    FetchOutcome::ResetToRemoteEnd => {
+                        reset_to_remote_end(&self.remote_log, &partition);
                         continue;
                     }
                 }
-                has_moved |= replicas.follow_start(&partition);
+                start_advanced |= replicas.follow_leader_start(&partition);
             }
         }
         for (task, partition) in writing {
             task.await.expect("a write does not panic");
-            has_moved |= replicas.follow_start(&partition);
+            start_advanced |= replicas.follow_leader_start(&partition);
         }
         replicas.trim_tails();
-        if has_moved {
+        if start_advanced {
             // The next Fetch vouches for it: what was deleted must not come back with a restart.
-            checkpoints_written(replicas).await;
+            write_checkpoints(replicas).await;
         }
-        truncate_logs(replicas, cut);
+        truncate_logs(replicas, to_truncate);
     }
 }
 
@@ -419,18 +442,22 @@ impl Fetcher {
 mod tests {
     use std::time::Duration;
 
-    use super::{PORTION_MIN, TIMEOUT, next_portion};
+    use super::{RESPONSE_BYTES_MIN, RESPONSE_TIMEOUT, next_response_limit};
 
     #[test]
-    fn a_lane_asks_for_what_comes_in_time() {
-        const ASKED: i32 = 10 << 20;
-        let (all, early) = (10 << 20, Duration::from_millis(100));
-        assert_eq!(next_portion(ASKED, None), ASKED / 2);
-        assert_eq!(next_portion(ASKED, Some((all, TIMEOUT))), ASKED);
-        assert_eq!(next_portion(ASKED, Some((all, early))), ASKED * 2);
-        assert_eq!(next_portion(ASKED, Some((1000, early))), ASKED, "a small one says nothing");
-        assert_eq!(next_portion(PORTION_MIN, None), PORTION_MIN);
-        assert_eq!(next_portion(0, Some((0, early))), PORTION_MIN);
-        assert_eq!(next_portion(i32::MAX, Some((usize::MAX, early))), i32::MAX);
+    fn response_limit_adapts_to_what_arrives_in_time() {
+        const LIMIT: i32 = 10 << 20;
+        let (full, fast) = (10 << 20, Duration::from_millis(100));
+        assert_eq!(next_response_limit(LIMIT, None), LIMIT / 2);
+        assert_eq!(next_response_limit(LIMIT, Some((full, RESPONSE_TIMEOUT))), LIMIT);
+        assert_eq!(next_response_limit(LIMIT, Some((full, fast))), LIMIT * 2);
+        assert_eq!(
+            next_response_limit(LIMIT, Some((1000, fast))),
+            LIMIT,
+            "a small one says nothing"
+        );
+        assert_eq!(next_response_limit(RESPONSE_BYTES_MIN, None), RESPONSE_BYTES_MIN);
+        assert_eq!(next_response_limit(0, Some((0, fast))), RESPONSE_BYTES_MIN);
+        assert_eq!(next_response_limit(i32::MAX, Some((usize::MAX, fast))), i32::MAX);
     }
 }

@@ -8,10 +8,10 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use engine::replication::leader::Proposal;
+use engine::replication::leader::IsrProposal;
 use wire::alter_partition::request::{BrokerState, PartitionData, TopicData};
 use wire::{AlterPartitionRequest, AlterPartitionResponse, ErrorCode};
-use world::tasks::Turns;
+use world::tasks::PeriodicYield;
 
 use crate::controller_client::ControllerChannel;
 use crate::ids::PartitionId;
@@ -21,64 +21,66 @@ use crate::replica_manager::ReplicaManager;
 /// How often partitions are looked at.
 const INTERVAL: Duration = Duration::from_millis(50);
 /// Where that takes long, for there are thousands, the pause is so many times as long.
-const PAUSE: u32 = 50;
+const INTERVAL_FACTOR: u32 = 50;
 /// But no longer than this: a process that was stopped meanwhile seems to have taken minutes.
-const PAUSE_MAX: Duration = Duration::from_millis(500);
+const INTERVAL_MAX: Duration = Duration::from_millis(500);
 /// How long the controller may take.
-const TIMEOUT: Duration = Duration::from_secs(2);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 /// Partitions of one request. The controller decides on all of them at once, and may take no longer than its lease.
 const PARTITIONS_MAX: usize = 10_000;
 /// So many partitions are looked at before the shard does something else.
-const LOOKED_AT_ONCE: usize = 64;
+const PARTITIONS_PER_YIELD: usize = 64;
 
 /// Changes to propose.
-type Proposals = Vec<(PartitionId, Proposal)>;
+type Proposals = Vec<(PartitionId, IsrProposal)>;
 
 /// For ever.
-pub(crate) async fn propose_changes(replicas: Rc<ReplicaManager>, channel: ControllerChannel) {
+pub(crate) async fn run_isr_updates(replicas: Rc<ReplicaManager>, channel: ControllerChannel) {
     // A connection of its own: answers come in order, and a client's request that is passed on may take long.
     let clock = Arc::clone(&replicas.node.world.clock);
-    let mut pause = INTERVAL;
+    let mut delay = INTERVAL;
     loop {
-        clock.sleep(pause).await;
-        let (request, took) = gather(&replicas).await;
-        pause = pause_after(took);
+        clock.sleep(delay).await;
+        let (request, elapsed) = collect_proposals(&replicas).await;
+        delay = delay_after(elapsed);
         let Some(request) = request else { continue };
-        let asked = ids(&request);
-        if asked.len() >= PARTITIONS_MAX {
+        let proposed = partition_ids(&request);
+        if proposed.len() >= PARTITIONS_MAX {
             // The next ones have waited already.
-            pause = Duration::ZERO;
+            delay = Duration::ZERO;
         }
-        match channel.ask(request, TIMEOUT).await {
-            Ok(answer) => settle(&replicas, &asked, &answer),
+        match channel.send(request, REQUEST_TIMEOUT).await {
+            Ok(response) => handle_response(&replicas, &proposed, &response),
             Err(error) => {
                 // Whether it was done is told by the metadata log; until then both sets count.
                 tracing::debug!(%error, "ISR update failed");
-                for id in asked {
-                    with_partition(&replicas, id, crate::partition::Partition::proposal_unanswered);
+                for id in proposed {
+                    with_partition(&replicas, id, crate::partition::Partition::on_proposal_unknown);
                 }
             }
         }
     }
 }
 
-fn pause_after(took: Duration) -> Duration {
-    took.saturating_mul(PAUSE).clamp(INTERVAL, PAUSE_MAX)
+fn delay_after(elapsed: Duration) -> Duration {
+    elapsed.saturating_mul(INTERVAL_FACTOR).clamp(INTERVAL, INTERVAL_MAX)
 }
 
 /// What there is to propose, if anything, and how long it took to find that out.
-async fn gather(replicas: &Rc<ReplicaManager>) -> (Option<AlterPartitionRequest>, Duration) {
+async fn collect_proposals(
+    replicas: &Rc<ReplicaManager>,
+) -> (Option<AlterPartitionRequest>, Duration) {
     let clock = &replicas.node.world.clock;
     // Should the broker register anew meanwhile, what was found before is refused.
     let broker_epoch = replicas.membership.epoch();
-    let (mut proposals, mut took) = (Proposals::new(), Duration::ZERO);
-    let mut turns = Turns::after_each(1);
-    for partitions in replicas.open_partitions().chunks(LOOKED_AT_ONCE) {
-        let began = clock.tick();
-        look_at(replicas, partitions, &mut proposals);
+    let (mut proposals, mut elapsed) = (Proposals::new(), Duration::ZERO);
+    let mut yielder = PeriodicYield::every(1);
+    for partitions in replicas.open_partitions().chunks(PARTITIONS_PER_YIELD) {
+        let started_at = clock.tick();
+        check_partitions(replicas, partitions, &mut proposals);
         // What the others do in their turn does not count.
-        took += clock.tick().saturating_sub(began);
-        turns.step().await;
+        elapsed += clock.tick().saturating_sub(started_at);
+        yielder.step().await;
     }
     let request = (!proposals.is_empty()).then(|| AlterPartitionRequest {
         broker_id: replicas.node.id.0,
@@ -86,11 +88,15 @@ async fn gather(replicas: &Rc<ReplicaManager>) -> (Option<AlterPartitionRequest>
         topics: by_topic(proposals),
         ..Default::default()
     });
-    (request, took)
+    (request, elapsed)
 }
 
 /// One that was given away since they were listed proposes nothing.
-fn look_at(replicas: &Rc<ReplicaManager>, partitions: &[PartitionRef], proposals: &mut Proposals) {
+fn check_partitions(
+    replicas: &Rc<ReplicaManager>,
+    partitions: &[PartitionRef],
+    proposals: &mut Proposals,
+) {
     let now = replicas.now();
     let state = replicas.node.state();
     let lag_max = Duration::from_millis(
@@ -99,7 +105,7 @@ fn look_at(replicas: &Rc<ReplicaManager>, partitions: &[PartitionRef], proposals
     let may_join = |id| state.image.is_active(id);
     let due = partitions.iter().filter_map(|partition| {
         let mut partition = partition.borrow_mut();
-        let proposal = partition.proposal(now, lag_max, &may_join)?;
+        let proposal = partition.isr_proposal(now, lag_max, &may_join)?;
         Some((partition.id(), proposal))
     });
     add(proposals, due);
@@ -107,9 +113,9 @@ fn look_at(replicas: &Rc<ReplicaManager>, partitions: &[PartitionRef], proposals
 
 /// Adds as many proposals as the request takes. The others are not even made: a partition waits for the answer to what it
 /// has proposed, and makes no other.
-fn add(proposals: &mut Proposals, due: impl Iterator<Item = (PartitionId, Proposal)>) {
-    let room = PARTITIONS_MAX - proposals.len();
-    proposals.extend(due.take(room));
+fn add(proposals: &mut Proposals, due: impl Iterator<Item = (PartitionId, IsrProposal)>) {
+    let capacity = PARTITIONS_MAX - proposals.len();
+    proposals.extend(due.take(capacity));
 }
 
 fn by_topic(proposals: Proposals) -> Vec<TopicData> {
@@ -136,24 +142,28 @@ fn by_topic(proposals: Proposals) -> Vec<TopicData> {
     topics.collect()
 }
 
-fn ids(request: &AlterPartitionRequest) -> Vec<PartitionId> {
-    let of = |topic: &TopicData| {
+fn partition_ids(request: &AlterPartitionRequest) -> Vec<PartitionId> {
+    let ids_of_topic = |topic: &TopicData| {
         let id = topic.topic_id;
         let index =
             |partition: &PartitionData| PartitionId { topic: id, index: partition.partition_index };
         topic.partitions.iter().map(index).collect::<Vec<_>>()
     };
-    request.topics.iter().flat_map(of).collect()
+    request.topics.iter().flat_map(ids_of_topic).collect()
 }
 
-fn settle(replicas: &Rc<ReplicaManager>, asked: &[PartitionId], answer: &AlterPartitionResponse) {
-    if answer.error_code != 0 {
-        for id in asked {
-            with_partition(replicas, *id, crate::partition::Partition::proposal_unanswered);
+fn handle_response(
+    replicas: &Rc<ReplicaManager>,
+    proposed: &[PartitionId],
+    response: &AlterPartitionResponse,
+) {
+    if response.error_code != 0 {
+        for id in proposed {
+            with_partition(replicas, *id, crate::partition::Partition::on_proposal_unknown);
         }
         return;
     }
-    for topic in &answer.topics {
+    for topic in &response.topics {
         for data in &topic.partitions {
             let id = PartitionId { topic: topic.topic_id, index: data.partition_index };
             let code = ErrorCode::from_number(data.error_code);
@@ -162,16 +172,16 @@ fn settle(replicas: &Rc<ReplicaManager>, asked: &[PartitionId], answer: &AlterPa
                 code = code.map_or("unknown", ErrorCode::name),
                 "ISR update response"
             );
-            with_partition(replicas, id, |partition| match is_taken(code) {
-                Some(taken) => partition.proposal_answered(taken),
-                None => partition.proposal_unanswered(),
+            with_partition(replicas, id, |partition| match is_accepted(code) {
+                Some(accepted) => partition.on_proposal_response(accepted),
+                None => partition.on_proposal_unknown(),
             });
         }
     }
 }
 
 /// Whether a proposal that was answered like this is taken; none if that is not known.
-fn is_taken(code: Option<ErrorCode>) -> Option<bool> {
+fn is_accepted(code: Option<ErrorCode>) -> Option<bool> {
     match code? {
         // It was taken, and somebody else leads: who joined by it counts until the metadata say so here too.
         ErrorCode::None | ErrorCode::NewLeaderElected => Some(true),
@@ -189,11 +199,11 @@ fn is_taken(code: Option<ErrorCode>) -> Option<bool> {
 fn with_partition(
     replicas: &Rc<ReplicaManager>,
     id: PartitionId,
-    act: impl FnOnce(&mut crate::partition::Partition),
+    action: impl FnOnce(&mut crate::partition::Partition),
 ) {
     // A partition that is gone has no in-sync replicas either.
     if let Ok(partition) = replicas.partition(id) {
-        act(&mut partition.borrow_mut());
+        action(&mut partition.borrow_mut());
     }
 }
 
@@ -205,16 +215,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_does_not_fit_into_a_request_is_proposed_with_the_next_one() {
+    fn proposals_that_do_not_fit_go_into_the_next_request() {
         let mut due = (0..25_000).map(|index| {
             let (leader_epoch, isr) = (LeaderEpoch(0), Vec::new());
-            let proposal = Proposal { leader_epoch, partition_epoch: 0, isr };
+            let proposal = IsrProposal { leader_epoch, partition_epoch: 0, isr };
             (PartitionId { topic: Uuid::ZERO, index }, proposal)
         });
         let counts = [(); 4].map(|()| {
             let mut proposals = Proposals::new();
             for _ in 0..200 {
-                add(&mut proposals, due.by_ref().take(LOOKED_AT_ONCE));
+                add(&mut proposals, due.by_ref().take(PARTITIONS_PER_YIELD));
             }
             let topics = by_topic(proposals);
             topics.iter().map(|topic| topic.partitions.len()).sum::<usize>()
@@ -223,17 +233,17 @@ mod tests {
     }
 
     #[test]
-    fn a_long_look_has_a_longer_pause_but_a_stopped_process_does_not_sleep_on() {
-        let pauses = [0, 4, 60_000].map(|ms| pause_after(Duration::from_millis(ms)).as_millis());
-        assert_eq!(pauses, [50, 200, 500]);
+    fn interval_grows_with_check_duration_up_to_a_limit() {
+        let delays = [0, 4, 60_000].map(|ms| delay_after(Duration::from_millis(ms)).as_millis());
+        assert_eq!(delays, [50, 200, 500]);
     }
 
     #[test]
-    fn only_what_surely_was_refused_counts_as_refused() {
-        assert_eq!(is_taken(Some(ErrorCode::None)), Some(true));
-        assert_eq!(is_taken(Some(ErrorCode::NewLeaderElected)), Some(true));
-        assert_eq!(is_taken(Some(ErrorCode::InvalidUpdateVersion)), Some(false));
-        assert_eq!(is_taken(Some(ErrorCode::UnknownServerError)), None);
-        assert_eq!(is_taken(None), None, "a code of a newer version");
+    fn only_definite_errors_count_as_rejections() {
+        assert_eq!(is_accepted(Some(ErrorCode::None)), Some(true));
+        assert_eq!(is_accepted(Some(ErrorCode::NewLeaderElected)), Some(true));
+        assert_eq!(is_accepted(Some(ErrorCode::InvalidUpdateVersion)), Some(false));
+        assert_eq!(is_accepted(Some(ErrorCode::UnknownServerError)), None);
+        assert_eq!(is_accepted(None), None, "a code of a newer version");
     }
 }

@@ -6,7 +6,7 @@
 //!
 //! [`engine::replication::follower`] decides what a response means for each log.
 
-mod damaged;
+mod corrupt_replicas;
 mod fetcher;
 mod isr;
 mod session;
@@ -21,18 +21,18 @@ use crate::partition::{FetcherKey, PartitionRef};
 use crate::replica_manager::ReplicaManager;
 use crate::tier::RemoteLogManager;
 
-pub(crate) use damaged::{give_up_at_start, replace_damaged};
-pub(crate) use isr::propose_changes;
+pub(crate) use corrupt_replicas::{replace_corrupt_replicas, resign_at_startup};
+pub(crate) use isr::run_isr_updates;
 
 /// What one shard copies from whom.
-pub(crate) struct Replication {
+pub(crate) struct FetcherManager {
     replicas: Rc<ReplicaManager>,
     remote_log: Rc<RemoteLogManager>,
     keys: RefCell<BTreeMap<PartitionId, FetcherKey>>,
     fetchers: RefCell<BTreeMap<FetcherKey, Rc<Fetcher>>>,
 }
 
-impl Replication {
+impl FetcherManager {
     pub(crate) fn new(replicas: Rc<ReplicaManager>, remote_log: Rc<RemoteLogManager>) -> Self {
         Self { replicas, remote_log, keys: RefCell::default(), fetchers: RefCell::default() }
     }
@@ -40,19 +40,19 @@ impl Replication {
     /// From now on the partition is copied in this fetcher, or not at all.
     pub(crate) fn assign(&self, partition: &PartitionRef, key: Option<FetcherKey>) {
         let id = partition.borrow().id();
-        if partition.borrow().is_damaged() {
+        if partition.borrow().needs_refetch() {
             // A new role may have shown it.
-            self.replicas.damage_found.notify_one();
+            self.replicas.corruption_found.notify_one();
         }
-        let before = match key {
+        let previous = match key {
             Some(key) => self.keys.borrow_mut().insert(id, key),
             None => self.keys.borrow_mut().remove(&id),
         };
-        if before == key {
-            return self.touch(id);
+        if previous == key {
+            return self.mark_dirty(id);
         }
-        if let Some(before) = before
-            && let Some(fetcher) = self.fetchers.borrow().get(&before)
+        if let Some(previous) = previous
+            && let Some(fetcher) = self.fetchers.borrow().get(&previous)
         {
             fetcher.remove(id);
         }
@@ -66,20 +66,20 @@ impl Replication {
     }
 
     /// Something else may be wanted of the partition.
-    fn touch(&self, id: PartitionId) {
-        if let Some(fetcher) = self.fetcher_of(id) {
-            fetcher.touch(id);
+    fn mark_dirty(&self, id: PartitionId) {
+        if let Some(fetcher) = self.fetcher_for(id) {
+            fetcher.mark_dirty(id);
         }
     }
 
     /// The log was cut: what follows is wanted now, whatever else the leader is asked.
-    pub(crate) fn ask_anew(&self, id: PartitionId) {
-        if let Some(fetcher) = self.fetcher_of(id) {
-            fetcher.ask_anew(id);
+    pub(crate) fn refetch(&self, id: PartitionId) {
+        if let Some(fetcher) = self.fetcher_for(id) {
+            fetcher.refetch(id);
         }
     }
 
-    fn fetcher_of(&self, id: PartitionId) -> Option<Rc<Fetcher>> {
+    fn fetcher_for(&self, id: PartitionId) -> Option<Rc<Fetcher>> {
         let key = *self.keys.borrow().get(&id)?;
         self.fetchers.borrow().get(&key).cloned()
     }

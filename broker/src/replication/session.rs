@@ -3,49 +3,56 @@
 
 use std::collections::BTreeMap;
 
-use engine::session::Wanted;
+use engine::fetch_session::PartitionFetch;
 use wire::fetch::request::{FetchPartition, FetchTopic, ForgottenTopic};
 use wire::{FetchResponse, Uuid};
 
 use crate::ids::PartitionId;
 
 /// No wish names this offset.
-const NEVER: i64 = -1;
+const INVALID_OFFSET: i64 = -1;
 
 /// What the leader knows of our wishes.
 #[derive(Default)]
-pub(super) struct Session {
+pub(super) struct FetchSessionClient {
     id: i32,
     epoch: i32,
-    told: BTreeMap<PartitionId, Wanted>,
+    partitions: BTreeMap<PartitionId, PartitionFetch>,
 }
 
 /// The session's part of a request.
-pub(super) struct Told {
+pub(super) struct SessionUpdate {
     pub(super) session_id: i32,
     pub(super) session_epoch: i32,
     pub(super) topics: Vec<FetchTopic>,
     pub(super) forgotten: Vec<ForgottenTopic>,
 }
 
-impl Session {
+impl FetchSessionClient {
     /// Whether the leader knows nothing: everything is to be told.
     pub(super) fn is_new(&self) -> bool {
         self.epoch == 0
     }
 
     /// Whether anything would be wanted if `wishes` were told.
-    pub(super) fn would_want(&self, wishes: &BTreeMap<PartitionId, Option<Wanted>>) -> bool {
-        wishes.values().any(Option::is_some) || self.told.keys().any(|id| !wishes.contains_key(id))
+    pub(super) fn has_partitions_after(
+        &self,
+        changes: &BTreeMap<PartitionId, Option<PartitionFetch>>,
+    ) -> bool {
+        changes.values().any(Option::is_some)
+            || self.partitions.keys().any(|id| !changes.contains_key(id))
     }
 
     /// What to tell, so that the leader knows these wishes; `None` is one that is not wanted any more.
-    pub(super) fn tell(&mut self, wishes: BTreeMap<PartitionId, Option<Wanted>>) -> Told {
+    pub(super) fn update(
+        &mut self,
+        changes: BTreeMap<PartitionId, Option<PartitionFetch>>,
+    ) -> SessionUpdate {
         let mut topics: Vec<FetchTopic> = Vec::new();
         let mut forgotten: Vec<ForgottenTopic> = Vec::new();
-        for (id, wish) in wishes {
-            let Some(want) = wish else {
-                if self.told.remove(&id).is_some() {
+        for (id, change) in changes {
+            let Some(params) = change else {
+                if self.partitions.remove(&id).is_some() {
                     match forgotten.last_mut() {
                         Some(topic) if topic.topic_id == id.topic => {
                             topic.partitions.push(id.index);
@@ -59,16 +66,16 @@ impl Session {
                 }
                 continue;
             };
-            if self.told.insert(id, want) == Some(want) {
+            if self.partitions.insert(id, params) == Some(params) {
                 continue;
             }
             let partition = FetchPartition {
                 partition: id.index,
-                current_leader_epoch: want.current_leader_epoch,
-                fetch_offset: want.fetch_offset,
-                last_fetched_epoch: want.last_fetched_epoch,
-                log_start_offset: want.log_start_offset,
-                partition_max_bytes: want.max_bytes,
+                current_leader_epoch: params.current_leader_epoch,
+                fetch_offset: params.fetch_offset,
+                last_fetched_epoch: params.last_fetched_epoch,
+                log_start_offset: params.log_start_offset,
+                partition_max_bytes: params.max_bytes,
                 ..Default::default()
             };
             match topics.last_mut() {
@@ -80,35 +87,35 @@ impl Session {
                 }),
             }
         }
-        Told { session_id: self.id, session_epoch: self.epoch, topics, forgotten }
+        SessionUpdate { session_id: self.id, session_epoch: self.epoch, topics, forgotten }
     }
 
     /// What the leader answers of a partition.
-    pub(super) fn asked(&self, id: PartitionId) -> Option<&Wanted> {
-        self.told.get(&id)
+    pub(super) fn params(&self, id: PartitionId) -> Option<&PartitionFetch> {
+        self.partitions.get(&id)
     }
 
     /// Takes note of an answer; an error in it ends the session, and the next request opens another.
-    pub(super) fn answered(&mut self, answer: &FetchResponse) {
-        if answer.error_code != 0 || answer.session_id == 0 {
+    pub(super) fn on_response(&mut self, response: &FetchResponse) {
+        if response.error_code != 0 || response.session_id == 0 {
             *self = Self::default();
             return;
         }
-        self.id = answer.session_id;
+        self.id = response.session_id;
         self.epoch = if self.epoch == i32::MAX { 1 } else { self.epoch + 1 };
         // What failed is told again if it is wanted again, and else forgotten.
-        for topic in &answer.responses {
-            for partition in topic.partitions.iter().filter(|one| one.error_code != 0) {
-                let id = id(topic.topic_id, partition.partition_index);
-                if let Some(told) = self.told.get_mut(&id) {
-                    told.fetch_offset = NEVER;
+        for topic in &response.responses {
+            for partition in topic.partitions.iter().filter(|it| it.error_code != 0) {
+                let id = partition_id(topic.topic_id, partition.partition_index);
+                if let Some(params) = self.partitions.get_mut(&id) {
+                    params.fetch_offset = INVALID_OFFSET;
                 }
             }
         }
     }
 }
 
-pub(super) fn id(topic: Uuid, index: i32) -> PartitionId {
+pub(super) fn partition_id(topic: Uuid, index: i32) -> PartitionId {
     PartitionId { topic, index }
 }
 
@@ -116,32 +123,35 @@ pub(super) fn id(topic: Uuid, index: i32) -> PartitionId {
 mod tests {
     use std::collections::BTreeMap;
 
-    use engine::session::Wanted;
+    use engine::fetch_session::PartitionFetch;
     use wire::fetch::response::{FetchableTopicResponse, PartitionData};
     use wire::{FetchResponse, Uuid};
 
-    use super::{Session, Told, id};
+    use super::{FetchSessionClient, SessionUpdate, partition_id};
     use crate::ids::PartitionId;
 
-    fn wishes(partitions: &[(i32, Option<i64>)]) -> BTreeMap<PartitionId, Option<Wanted>> {
-        let want = |fetch_offset| Wanted {
+    fn changes(partitions: &[(i32, Option<i64>)]) -> BTreeMap<PartitionId, Option<PartitionFetch>> {
+        let params = |fetch_offset| PartitionFetch {
             fetch_offset,
             max_bytes: 10,
             current_leader_epoch: 1,
             last_fetched_epoch: 1,
             log_start_offset: 0,
         };
-        partitions.iter().map(|(index, at)| (id(Uuid([7; 16]), *index), at.map(want))).collect()
+        partitions
+            .iter()
+            .map(|(index, offset)| (partition_id(Uuid([7; 16]), *index), offset.map(params)))
+            .collect()
     }
 
-    fn named(told: &Told) -> (i32, i32, Vec<i32>, Vec<i32>) {
-        let asked = told.topics.iter().flat_map(|topic| &topic.partitions);
-        let forgotten = told.forgotten.iter().flat_map(|topic| topic.partitions.clone());
-        let asked = asked.map(|partition| partition.partition).collect();
-        (told.session_id, told.session_epoch, asked, forgotten.collect())
+    fn summarize(update: &SessionUpdate) -> (i32, i32, Vec<i32>, Vec<i32>) {
+        let requested = update.topics.iter().flat_map(|topic| &topic.partitions);
+        let forgotten = update.forgotten.iter().flat_map(|topic| topic.partitions.clone());
+        let requested = requested.map(|partition| partition.partition).collect();
+        (update.session_id, update.session_epoch, requested, forgotten.collect())
     }
 
-    fn answer(session_id: i32, failed: &[i32]) -> FetchResponse {
+    fn response_with(session_id: i32, failed: &[i32]) -> FetchResponse {
         let partitions = failed.iter().map(|index| PartitionData {
             partition_index: *index,
             error_code: 6,
@@ -159,42 +169,42 @@ mod tests {
     }
 
     #[test]
-    fn only_what_has_changed_is_told() {
-        let mut session = Session::default();
+    fn only_changes_are_sent() {
+        let mut session = FetchSessionClient::default();
         assert!(session.is_new());
-        let first = session.tell(wishes(&[(0, Some(5)), (1, Some(5)), (2, None)]));
-        assert_eq!(named(&first), (0, 0, vec![0, 1], vec![]));
-        session.answered(&answer(33, &[]));
+        let first = session.update(changes(&[(0, Some(5)), (1, Some(5)), (2, None)]));
+        assert_eq!(summarize(&first), (0, 0, vec![0, 1], vec![]));
+        session.on_response(&response_with(33, &[]));
         assert!(!session.is_new());
-        assert_eq!(named(&session.tell(wishes(&[(1, Some(6))]))), (33, 1, vec![1], vec![]));
-        session.answered(&answer(33, &[]));
-        let other = session.tell(wishes(&[(0, None), (1, Some(6)), (2, Some(0))]));
-        assert_eq!(named(&other), (33, 2, vec![2], vec![0]));
-        session.answered(&answer(33, &[1]));
-        let again = named(&session.tell(wishes(&[(1, Some(6))])));
+        assert_eq!(summarize(&session.update(changes(&[(1, Some(6))]))), (33, 1, vec![1], vec![]));
+        session.on_response(&response_with(33, &[]));
+        let other = session.update(changes(&[(0, None), (1, Some(6)), (2, Some(0))]));
+        assert_eq!(summarize(&other), (33, 2, vec![2], vec![0]));
+        session.on_response(&response_with(33, &[1]));
+        let again = summarize(&session.update(changes(&[(1, Some(6))])));
         assert_eq!(again, (33, 3, vec![1], vec![]), "a partition that failed is told again");
-        session.answered(&answer(33, &[1]));
-        assert_eq!(named(&session.tell(wishes(&[(1, None)]))), (33, 4, vec![], vec![1]));
+        session.on_response(&response_with(33, &[1]));
+        assert_eq!(summarize(&session.update(changes(&[(1, None)]))), (33, 4, vec![], vec![1]));
     }
 
     #[test]
-    fn a_session_that_wants_nothing_is_not_asked_for() {
-        let mut session = Session::default();
-        assert!(!session.would_want(&wishes(&[(0, None)])));
-        assert!(session.would_want(&wishes(&[(0, None), (1, Some(5))])));
-        let _all = session.tell(wishes(&[(0, Some(5)), (1, Some(5))]));
-        assert!(session.would_want(&wishes(&[(0, None)])));
-        assert!(!session.would_want(&wishes(&[(0, None), (1, None)])));
+    fn empty_session_is_not_fetched() {
+        let mut session = FetchSessionClient::default();
+        assert!(!session.has_partitions_after(&changes(&[(0, None)])));
+        assert!(session.has_partitions_after(&changes(&[(0, None), (1, Some(5))])));
+        let _full = session.update(changes(&[(0, Some(5)), (1, Some(5))]));
+        assert!(session.has_partitions_after(&changes(&[(0, None)])));
+        assert!(!session.has_partitions_after(&changes(&[(0, None), (1, None)])));
     }
 
     #[test]
-    fn a_leader_that_lost_the_session_is_told_everything() {
-        let mut session = Session::default();
-        let _all = session.tell(wishes(&[(0, Some(5))]));
-        session.answered(&answer(33, &[]));
-        let _nothing = session.tell(wishes(&[]));
-        session.answered(&FetchResponse { error_code: 70, ..Default::default() });
+    fn lost_session_causes_a_full_fetch() {
+        let mut session = FetchSessionClient::default();
+        let _full = session.update(changes(&[(0, Some(5))]));
+        session.on_response(&response_with(33, &[]));
+        let _empty = session.update(changes(&[]));
+        session.on_response(&FetchResponse { error_code: 70, ..Default::default() });
         assert!(session.is_new());
-        assert_eq!(named(&session.tell(wishes(&[(0, Some(5))]))), (0, 0, vec![0], vec![]));
+        assert_eq!(summarize(&session.update(changes(&[(0, Some(5))]))), (0, 0, vec![0], vec![]));
     }
 }

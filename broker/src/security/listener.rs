@@ -35,7 +35,7 @@ pub(crate) struct Listener {
 impl Listener {
     pub(super) fn load(
         world: &World,
-        all: &Settings,
+        broker_settings: &Settings,
         settings: ListenerSecurity,
     ) -> Result<Self, Error> {
         let ListenerSecurity { name, protocol, config, .. } = &settings;
@@ -43,7 +43,8 @@ impl Listener {
         let mechanisms: Vec<Mechanism> = mechanisms.collect::<Result<_, _>>()?;
         let mut static_users = BTreeMap::new();
         for &mechanism in &mechanisms {
-            let Some(text) = all.mechanism_setting(name, mechanism.name(), "sasl.jaas.config")
+            let Some(text) =
+                broker_settings.mechanism_setting(name, mechanism.name(), "sasl.jaas.config")
             else {
                 continue;
             };
@@ -53,7 +54,7 @@ impl Listener {
                 .iter()
                 .filter_map(|(key, password)| Some((key.strip_prefix("user_")?, password)));
             let hash = if let Mechanism::Scram(hash) = mechanism { hash } else { Hash::Sha512 };
-            for (user, password) in own.filter(|_| settings.is_for_peers).into_iter().chain(others)
+            for (user, password) in own.filter(|_| settings.is_inter_node).into_iter().chain(others)
             {
                 if password.is_empty() {
                     return Err(Error::new(format!(
@@ -63,7 +64,7 @@ impl Listener {
                 let verifier = Verifier::from_password(
                     hash,
                     password,
-                    scram::nonce(&*world.dice).as_bytes(),
+                    scram::nonce(&*world.rng).as_bytes(),
                     *scram::ITERATIONS.start(),
                 );
                 static_users.insert((mechanism, user.to_owned()), verifier);
@@ -82,12 +83,12 @@ impl Listener {
         let rules = if protocol.tls { &config.principal_mapping_rules } else { "DEFAULT" };
         let listener = Self {
             mapping: PrincipalMapping::parse(rules)
-                .map_err(|error| error.about("ssl.principal.mapping.rules"))?,
+                .map_err(|error| error.context("ssl.principal.mapping.rules"))?,
             oauth: mechanisms
                 .contains(&Mechanism::OAuthBearer)
                 .then(|| OAuth::load(world, config))
                 .transpose()?,
-            decoy_secret: if protocol.sasl { scram::nonce(&*world.dice) } else { String::new() },
+            decoy_secret: if protocol.sasl { scram::nonce(&*world.rng) } else { String::new() },
             logins: AtomicU64::new(0),
             failed_logins: AtomicU64::new(0),
             hashing: Semaphore::new(1),

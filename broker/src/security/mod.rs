@@ -49,9 +49,10 @@ impl Security {
         let config = settings.security().map_err(Error::new)?;
         let mut listeners = Vec::new();
         for listener in settings.listener_security().map_err(Error::new)? {
-            let about = format!("listener {}", listener.name);
+            let context = format!("listener {}", listener.name);
             listeners.push(Arc::new(
-                Listener::load(world, settings, listener).map_err(|error| error.about(about))?,
+                Listener::load(world, settings, listener)
+                    .map_err(|error| error.context(context))?,
             ));
         }
         let inter_broker = find(&listeners, &settings.broker.inter_broker_listener().name);
@@ -92,7 +93,7 @@ impl Security {
         };
         let during_migration = (self.migration() != Migration::Require).then_some(ANONYMOUS);
         for user in during_migration.into_iter().map(UserName::from).chain([user]) {
-            let mut for_peers = self.listeners.iter().filter(|it| it.settings.is_for_peers);
+            let mut for_peers = self.listeners.iter().filter(|it| it.settings.is_inter_node);
             if let Some(listener) =
                 for_peers.find(|it| self.identity(it, &user).privilege == Privilege::Acls)
             {
@@ -164,7 +165,7 @@ impl Security {
 
     /// Whether a TLS listener still accepts plaintext.
     pub(crate) fn is_migrating(&self, listener: &Listener) -> bool {
-        listener.settings.is_for_peers && self.migration() != Migration::Require
+        listener.settings.is_inter_node && self.migration() != Migration::Require
     }
 
     /// Whether every client of a listener must prove its identity at present.

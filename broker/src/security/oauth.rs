@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use auth::sasl::oauth::{Expected, KeySet, Token};
+use auth::sasl::oauth::{ExpectedClaims, KeySet, Token};
 use auth::{Endpoint, Error, Source};
 use config::ListenerConfig;
 use config::value::list;
@@ -16,7 +16,7 @@ const FETCH_INTERVAL_MIN: Duration = Duration::from_secs(1);
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
 pub(super) struct OAuth {
-    pub(super) expected: Expected,
+    pub(super) expected: ExpectedClaims,
     endpoint: Endpoint,
     refresh_interval: Duration,
     keys: Mutex<Arc<KeySet>>,
@@ -34,7 +34,7 @@ impl OAuth {
             .map(|path| Source::File("klamm.sasl.oauthbearer.jwks.ca.location", path));
         if let Some(trust) = &trust {
             auth::Certificate::parse_pem(trust.read(&*world.disk)?.as_bytes())
-                .map_err(|error| error.about(trust))?;
+                .map_err(|error| error.context(trust))?;
         }
         let url = config.jwks_url.as_deref().unwrap_or_default();
         let endpoint = Endpoint::parse(URL, url, trust)?;
@@ -45,10 +45,10 @@ impl OAuth {
         }
         let (keys, refresh_interval) = match &endpoint {
             Endpoint::File(file) => {
-                let keys =
-                    KeySet::parse(&file.read(&*world.disk)?).map_err(|error| error.about(file))?;
+                let keys = KeySet::parse(&file.read(&*world.disk)?)
+                    .map_err(|error| error.context(file))?;
                 if keys.is_empty() {
-                    return Err(Error::new("the JWKS has no public signing key").about(file));
+                    return Err(Error::new("the JWKS has no public signing key").context(file));
                 }
                 warn_about_changes(&KeySet::default(), &keys);
                 (keys, FETCH_INTERVAL_MIN)
@@ -57,7 +57,7 @@ impl OAuth {
                 (KeySet::default(), Duration::from_millis(config.jwks_refresh_ms.unsigned_abs()))
             }
         };
-        let expected = Expected {
+        let expected = ExpectedClaims {
             issuer: config.expected_issuer.clone().unwrap_or_default(),
             audiences: list(config.expected_audience.as_deref().unwrap_or_default())
                 .map(str::to_owned)

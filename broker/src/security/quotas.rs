@@ -53,7 +53,7 @@ impl QuotaManager {
         address: IpAddr,
         now: Duration,
     ) -> Option<Duration> {
-        let Some((rate, entity)) = quotas.of_address(address) else { return Some(Duration::ZERO) };
+        let Some((rate, entity)) = quotas.for_address(address) else { return Some(Duration::ZERO) };
         let bucket = self.bucket(QuotaKind::Connection, entity, now);
         let mut bucket = lock(&bucket);
         let delay = bucket.record(1.0, rate, now);
@@ -124,7 +124,7 @@ impl Throttle {
         let named = identity.users().find(|it| quotas.has_user(it));
         let user = named.unwrap_or_else(|| identity.user());
         let limits = QuotaKind::ALL.map(|kind| {
-            let (rate, entity) = quotas.of_client(kind, user, client_id)?;
+            let (rate, entity) = quotas.for_client(kind, user, client_id)?;
             Some((rate, manager.bucket(kind, entity, now)))
         });
         self.resolved.replace(Resolved {

@@ -40,7 +40,7 @@ impl Migration {
         let stage = [Self::Accept, Self::Connect, Self::Require]
             .into_iter()
             .find(|it| it.name() == text.trim());
-        stage.ok_or_else(|| Error::new("expected accept, connect or require").about(file))
+        stage.ok_or_else(|| Error::new("expected accept, connect or require").context(file))
     }
 }
 

@@ -108,7 +108,7 @@ impl Attempt<'_> {
                 let (user, password) = parse_plain(message)?;
                 let ((verifier, stored), password) =
                     (self.verifier(Mechanism::Plain, user)?, password.to_owned());
-                let _turn = listener.hashing.acquire().await;
+                let _permit = listener.hashing.acquire().await;
                 blocking(&*world.tasks, Pool::Read, move || verifier.check_password(&password))
                     .await?;
                 Ok((String::new(), self.complete(user, stored, None)?))
@@ -116,7 +116,7 @@ impl Attempt<'_> {
             Sasl::Started(mechanism @ Mechanism::Scram(_)) => {
                 let first = ClientFirst::parse(message)?;
                 let (verifier, stored) = self.verifier(mechanism, &first.user)?;
-                let challenge = first.challenge(verifier, &scram::nonce(&*world.dice));
+                let challenge = first.challenge(verifier, &scram::nonce(&*world.rng));
                 let message = challenge.message.clone();
                 self.session.sasl.replace(Sasl::Challenged(Box::new((challenge, stored))));
                 Ok((message, 0))

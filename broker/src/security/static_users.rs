@@ -8,14 +8,14 @@ use super::Security;
 impl Security {
     /// Says where a name is a static user, if it is one.
     pub(crate) fn describe_static_user(&self, user: &str) -> Option<String> {
-        let places = self.password_logins(user).filter(|it| it.2);
-        let places: Vec<_> =
-            places.map(|(name, it, _)| format!("{} on listener {name}", it.name())).collect();
-        (!places.is_empty()).then(|| {
+        let logins = self.password_logins(user).filter(|it| it.2);
+        let logins: Vec<_> =
+            logins.map(|(name, it, _)| format!("{} on listener {name}", it.name())).collect();
+        (!logins.is_empty()).then(|| {
             format!(
                 "{user:?} is a static user for {}, and keeps the password in sasl.jaas.config \
                  there; hint: change or remove it in that setting, and restart the brokers",
-                places.join(", ")
+                logins.join(", ")
             )
         })
     }

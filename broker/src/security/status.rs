@@ -43,12 +43,12 @@ impl Security {
     pub(crate) fn protections(&self, has_client_listeners: bool) -> String {
         let authenticates = self.listeners.iter().any(|it| it.settings.authenticates())
             && self.open_listener().is_none();
-        let all = [
+        let protections = [
             (AUTHENTICATION, has_client_listeners && authenticates),
             (AUTHORIZATION, self.config.has_authorizer()),
             (DENY_BY_DEFAULT, self.config.has_authorizer() && !self.config.allow_by_default),
         ];
-        all.iter().filter(|it| it.1).map(|it| it.0).collect::<Vec<_>>().join(",")
+        protections.iter().filter(|it| it.1).map(|it| it.0).collect::<Vec<_>>().join(",")
     }
 
     /// Refuses to serve another cluster's data with less protection. A read-only copy does not get that cluster's

@@ -32,18 +32,18 @@ const HEAD_BYTES_MAX: usize = 64 << 10;
 
 /// Serves until its task ends.
 pub(crate) async fn serve(listener: Box<dyn world::Listener>, exporter: Arc<Exporter>) {
-    let (ask, askers) = mpsc::channel(1);
+    let (scrape_tx, scrape_rx) = mpsc::channel(1);
     let clock = Arc::clone(&exporter.readiness.node.world.clock);
     let router = Router::new()
         .route("/livez", get(|| async { "ok\n" }))
         .route("/readyz", get(ready))
         .route("/startupz", get(started))
         .route("/security", get(security))
-        .route("/metrics", get(move || scrape(ask)))
+        .route("/metrics", get(move || scrape(scrape_tx)))
         .with_state(Arc::clone(&exporter.readiness));
     // A task of its own: whatever became of a page, the probes are answered.
-    spawn_local(exporter::tell(exporter, askers));
-    answer(listener, router, &clock).await;
+    spawn_local(exporter::serve_scrapes(exporter, scrape_rx));
+    serve_router(listener, router, &clock).await;
 }
 
 /// Answers probes in the place of a broker that is kept stopped, until its task ends: it is alive, and not ready. Its
@@ -55,10 +55,10 @@ pub(crate) async fn serve_fenced(listener: Box<dyn world::Listener>, clock: &Arc
         .route("/readyz", get(move || async move { (StatusCode::SERVICE_UNAVAILABLE, fenced) }))
         .route("/startupz", get(|| async { "started\n" }))
         .route("/metrics", get(|| async { ([(CONTENT_TYPE, collectors::CONTENT_TYPE)], "") }));
-    answer(listener, router, clock).await;
+    serve_router(listener, router, clock).await;
 }
 
-async fn answer(listener: Box<dyn world::Listener>, router: Router, clock: &Arc<dyn Clock>) {
+async fn serve_router(listener: Box<dyn world::Listener>, router: Router, clock: &Arc<dyn Clock>) {
     let mut open: Vec<Weak<Connection>> = Vec::new();
     let admit = async |incoming| {
         open.retain(|it| it.strong_count() > 0);
@@ -114,7 +114,7 @@ impl Connection {
 async fn ready(State(readiness): State<Arc<Readiness>>) -> (StatusCode, String) {
     match readiness.is_ready() {
         Ok(()) => (StatusCode::OK, "ready\n".to_owned()),
-        Err(why) => (StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n")),
+        Err(reason) => (StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")),
     }
 }
 
@@ -130,10 +130,10 @@ async fn started(State(readiness): State<Arc<Readiness>>) -> (StatusCode, String
 }
 
 /// Has one task make the page, so that concurrent scrapes do not multiply the work.
-async fn scrape(ask: mpsc::Sender<oneshot::Sender<String>>) -> impl IntoResponse {
-    let (asker, page) = oneshot::channel();
+async fn scrape(scrape_tx: mpsc::Sender<oneshot::Sender<String>>) -> impl IntoResponse {
+    let (reply_tx, page) = oneshot::channel();
     // If nobody makes pages any more, nobody answers either.
-    let _ = ask.send(asker).await;
+    let _ = scrape_tx.send(reply_tx).await;
     let page = page.await.map_err(|_| StatusCode::SERVICE_UNAVAILABLE);
     page.map(|page| ([(CONTENT_TYPE, collectors::CONTENT_TYPE)], page))
 }

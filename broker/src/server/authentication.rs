@@ -14,12 +14,12 @@ use engine::metadata::NAME_BYTES_MAX;
 use engine::security::SecurityImage;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use wire::ApiKey;
-use wire::frame::Head;
+use wire::frame::RequestHead;
 use world::Stream;
 use world::tasks::spawn_local;
 
 use crate::api::{self, ConnectionContext};
-use crate::net::{End, Reply};
+use crate::net::{CloseReason, Reply};
 use crate::node::Node;
 use crate::security::{ANONYMOUS, Migration, Sasl, Session};
 
@@ -47,7 +47,7 @@ pub(super) async fn establish(
     node: &Node,
     context: &Rc<ConnectionContext>,
     stream: Box<dyn Stream>,
-) -> Result<(Box<dyn Stream>, Transport), End> {
+) -> Result<(Box<dyn Stream>, Transport), CloseReason> {
     let (security, session) = (&node.security, &context.session);
     let listener = &session.listener;
     let steps = async {
@@ -64,13 +64,17 @@ pub(super) async fn establish(
     tokio::select! {
         biased;
         result = steps => result,
-        () = async { node.world.clock.sleep(timeout).await } => Err(End::LoginTimeout),
-        () = crate::net::until_true(&mut stopping) => Err(End::Client),
+        () = async { node.world.clock.sleep(timeout).await } => Err(CloseReason::LoginTimeout),
+        () = crate::net::until_true(&mut stopping) => Err(CloseReason::Client),
     }
 }
 
 /// Identifies a client of a listener without SASL by its certificate, if it has one.
-pub(super) fn identify(node: &Node, session: &Session, transport: &Transport) -> Result<(), End> {
+pub(super) fn identify(
+    node: &Node,
+    session: &Session,
+    transport: &Transport,
+) -> Result<(), CloseReason> {
     let (security, listener) = (&node.security, &session.listener);
     if let Transport::ClientCertificate(peer) = transport {
         let user = listener
@@ -95,7 +99,7 @@ pub(super) async fn handshake(
     node: &Node,
     session: &Session,
     stream: Box<dyn Stream>,
-) -> Result<(Box<dyn Stream>, Transport), End> {
+) -> Result<(Box<dyn Stream>, Transport), CloseReason> {
     if !session.listener.settings.protocol.tls {
         return Ok((stream, Transport::Fixed));
     }
@@ -119,7 +123,7 @@ async fn log_in(
     node: &Node,
     context: &Rc<ConnectionContext>,
     stream: &mut Box<dyn Stream>,
-) -> Result<(), End> {
+) -> Result<(), CloseReason> {
     let session = &context.session;
     // After version 0 of SaslHandshake, SASL messages come without a Kafka header.
     let (mut budget, mut is_bare) = (LOGIN_BYTES_MAX, false);
@@ -132,15 +136,15 @@ async fn log_in(
         let reply = if is_bare {
             match context.authenticate(&frame).await {
                 Ok((message, _)) => api::framed(&Bytes::from(message)),
-                Err(_) => Reply::Silent,
+                Err(_) => Reply::NoResponse,
             }
         } else {
-            is_bare = Head::peek(&frame) == Some((ApiKey::SaslHandshake.number(), 0));
+            is_bare = RequestHead::peek(&frame) == Some((ApiKey::SaslHandshake.number(), 0));
             api::start(context, frame).await
         };
         if matches!(*session.sasl.borrow(), Sasl::Unavailable) {
-            stream.reset_when_dropped(true);
-            return Err(End::Reset("credentials cannot be checked yet".to_owned()));
+            stream.set_reset_on_close(true);
+            return Err(CloseReason::Reset("credentials cannot be checked yet".to_owned()));
         }
         match reply {
             Reply::Send(pieces) => {
@@ -150,10 +154,10 @@ async fn log_in(
             Reply::Close(reason) | Reply::Reset(reason) => {
                 return Err(reject(node, session, &reason));
             }
-            Reply::SendFiles(..) | Reply::Silent | Reply::NotController => {}
+            Reply::SendFiles(..) | Reply::NoResponse | Reply::NotController => {}
         }
         if matches!(*session.sasl.borrow(), Sasl::Failed) {
-            return Err(End::Unauthenticated);
+            return Err(CloseReason::Unauthenticated);
         }
         if session.is_logged_in() {
             return Ok(());
@@ -173,13 +177,17 @@ async fn read_frame(stream: &mut Box<dyn Stream>, length: usize) -> io::Result<B
     Ok(frame)
 }
 
-fn reject(node: &Node, session: &Session, reason: &str) -> End {
+fn reject(node: &Node, session: &Session, reason: &str) -> CloseReason {
     node.security.audit.login_failed(session, None, reason);
-    End::Unauthenticated
+    CloseReason::Unauthenticated
 }
 
 /// Completes when the connection must be closed.
-pub(super) async fn revocation(node: &Node, session: &Session, transport: &mut Transport) -> End {
+pub(super) async fn revocation(
+    node: &Node,
+    session: &Session,
+    transport: &mut Transport,
+) -> CloseReason {
     let (security, clock) = (&node.security, &node.world.clock);
     if matches!(transport, Transport::Fixed) && !session.listener.settings.protocol.sasl {
         return std::future::pending().await;
@@ -201,7 +209,7 @@ pub(super) async fn revocation(node: &Node, session: &Session, transport: &mut T
             (Transport::Migrating, Migration::Connect) if clock.tick() < plaintext_until => {
                 Some(plaintext_until)
             }
-            (Transport::Migrating, _) => return End::Idle,
+            (Transport::Migrating, _) => return CloseReason::Idle,
             (Transport::ClientCertificate(peer), _) => {
                 if let Some(Err(error)) = session.listener.tls().map(|tls| tls.recheck(peer)) {
                     break error.to_string();
@@ -218,7 +226,7 @@ pub(super) async fn revocation(node: &Node, session: &Session, transport: &mut T
         }
     };
     security.audit.revoked(session, &reason);
-    End::Unauthenticated
+    CloseReason::Unauthenticated
 }
 
 /// Rechecks open connections whenever stored credentials change.
@@ -228,12 +236,12 @@ pub(super) fn watch_credentials(node: &Node) {
     }
     let (security, mut states) = (Arc::clone(&node.security), node.states());
     spawn_local(async move {
-        let mut known = SecurityImage::default();
+        let mut previous = SecurityImage::default();
         while states.changed().await.is_ok() {
             let current = states.borrow().image.security().clone();
-            if !Arc::ptr_eq(&known.credentials, &current.credentials) {
-                security.warn_about_hidden_credentials(&known, &current);
-                known = current;
+            if !Arc::ptr_eq(&previous.credentials, &current.credentials) {
+                security.warn_about_hidden_credentials(&previous, &current);
+                previous = current;
                 security.recheck_connections();
             }
         }

@@ -52,7 +52,7 @@ pub enum StartError {
     ClusterId,
     /// The epoch of the registration cannot be kept.
     #[error("cannot persist the broker epoch: {0}")]
-    Proof(io::Error),
+    BrokerEpoch(io::Error),
     /// A shard ended while starting.
     #[error("a shard thread exited during startup")]
     Shard,

@@ -8,10 +8,10 @@ use world::World;
 use super::StartError;
 
 /// Listeners, by name.
-pub(super) type Bound = Vec<(String, Box<dyn world::Listener>)>;
+pub(super) type BoundListeners = Vec<(String, Box<dyn world::Listener>)>;
 
 /// Binds all listeners of a broker.
-pub(crate) fn bind(world: &World, broker: &BrokerConfig) -> Result<Bound, StartError> {
+pub(crate) fn bind(world: &World, broker: &BrokerConfig) -> Result<BoundListeners, StartError> {
     broker
         .listeners
         .iter()
@@ -46,18 +46,18 @@ pub(crate) fn check_controller_is_local(
     broker: &BrokerConfig,
 ) -> Result<(), StartError> {
     let Some(controller) = broker.standalone_controller()? else { return Ok(()) };
-    let serves_it = |listener: &Listener| {
+    let is_bound_to_controller = |listener: &Listener| {
         match (bind_address(world, &listener.host), bind_address(world, &controller.host)) {
             // Only an address of this machine can be bound.
-            (Ok(bound), Ok(named)) if bound.is_unspecified() => {
-                world.net.listen(SocketAddr::new(named, 0), 1).is_ok()
+            (Ok(bound), Ok(target)) if bound.is_unspecified() => {
+                world.net.listen(SocketAddr::new(target, 0), 1).is_ok()
             }
-            (Ok(bound), Ok(named)) => bound == named,
+            (Ok(bound), Ok(target)) => bound == target,
             _ => false,
         }
     };
     let mut listeners = broker.listeners.iter().filter(|listener| listener.name == controller.name);
-    if broker.advertised().contains(&controller) || listeners.any(serves_it) {
+    if broker.advertised().contains(&controller) || listeners.any(is_bound_to_controller) {
         return Ok(());
     }
     let servers = broker.controller_quorum_bootstrap_servers.clone();
@@ -91,15 +91,20 @@ pub(super) fn bind_optional(
         })?;
     let parsed = SocketAddr::new(bind_address(world, &listener.host)?, listener.port);
     let listen = world.net.listen(parsed, broker.socket_listen_backlog_size);
-    let failed = |source| StartError::Listen { address: address.to_owned(), source };
-    listen.map(Some).map_err(failed)
+    let listen_error = |source| StartError::Listen { address: address.to_owned(), source };
+    listen.map(Some).map_err(listen_error)
 }
 
 /// What clients are told: the advertised listeners, or the bound ones with their real ports. The first is the
 /// other brokers'.
-pub(crate) fn advertised(world: &World, broker: &BrokerConfig, bound: &Bound) -> Vec<Listener> {
-    let mut all = broker.advertised_listeners.clone().unwrap_or_else(|| reachable(bound));
-    for listener in &mut all {
+pub(crate) fn advertised(
+    world: &World,
+    broker: &BrokerConfig,
+    bound: &BoundListeners,
+) -> Vec<Listener> {
+    let mut listeners =
+        broker.advertised_listeners.clone().unwrap_or_else(|| local_addresses(bound));
+    for listener in &mut listeners {
         if listener.host.is_empty() {
             listener.host = world.net.host_name();
         }
@@ -110,12 +115,12 @@ pub(crate) fn advertised(world: &World, broker: &BrokerConfig, bound: &Bound) ->
         }
     }
     let internal = &broker.inter_broker_listener().name;
-    all.sort_by_key(|listener| listener.name != *internal);
-    all
+    listeners.sort_by_key(|listener| listener.name != *internal);
+    listeners
 }
 
 /// The bound listeners, as clients of this machine reach them.
-fn reachable(bound: &Bound) -> Vec<Listener> {
+fn local_addresses(bound: &BoundListeners) -> Vec<Listener> {
     bound
         .iter()
         .map(|(name, listener)| {

@@ -34,16 +34,16 @@ use crate::data_dir::DataDir;
 use crate::log_manager::LogManager;
 use crate::node::Node;
 use crate::quorum::Leadership;
-use crate::shard::Started;
+use crate::shard::RunningShards;
 use crate::trace::{SPANS_MAX, Span};
 
 /// How often it is looked whether a start has come further: it is rare, and a log of groups takes milliseconds to read.
-const STARTING_STEP: Duration = Duration::from_millis(1);
+const STARTUP_POLL_INTERVAL: Duration = Duration::from_millis(1);
 /// How long a data directory is waited for that another process has: for about as long as a pod may take to end whose
 /// place this one takes.
 const DATA_DIR_WAIT: Duration = Duration::from_secs(60);
 /// How long a graceful stop waits until the controller has given the broker's leaderships away, and nobody waits for it.
-const HAND_OVER_MAX: Duration = Duration::from_secs(10);
+const CONTROLLED_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long an election may take; then there is no majority, and nobody whom anything could be handed to.
 const ELECTION_MAX: Duration = Duration::from_secs(3);
 
@@ -51,17 +51,17 @@ const ELECTION_MAX: Duration = Duration::from_secs(3);
 pub struct Broker;
 
 /// A broker that may lead. Dropping it ends its tasks without closing its logs: as a crash would.
-pub struct Running {
+pub struct RunningBroker {
     node: Arc<Node>,
     logs: Arc<LogManager>,
-    membership: Arc<BrokerLifecycle>,
+    lifecycle: Arc<BrokerLifecycle>,
     controller: Arc<ActiveController>,
     apis: Arc<Apis>,
     data_dir: DataDir,
     addresses: Vec<(String, SocketAddr)>,
     http_address: Option<SocketAddr>,
     registry_address: Option<SocketAddr>,
-    shards: Started,
+    shards: RunningShards,
 }
 
 impl Broker {
@@ -75,13 +75,13 @@ impl Broker {
         world: World,
         settings: Settings,
         bucket: Option<Arc<dyn Bucket>>,
-    ) -> LocalFuture<Result<Running, StartError>> {
+    ) -> LocalFuture<Result<RunningBroker, StartError>> {
         Box::pin(async move {
-            let running = Self::boxed(world, settings, bucket, Duration::ZERO).await?;
+            let running = Self::start_boxed(world, settings, bucket, Duration::ZERO).await?;
             tokio::select! {
                 biased;
-                why = running.failed() => Err(StartError::Metadata(why)),
-                () = running.served() => Ok(running),
+                reason = running.failed() => Err(StartError::Metadata(reason)),
+                () = running.wait_until_serving() => Ok(running),
             }
         })
     }
@@ -91,22 +91,22 @@ impl Broker {
     ///
     /// # Errors
     /// The same.
-    pub fn enter(
+    pub fn launch(
         world: World,
         settings: Settings,
         bucket: Option<Arc<dyn Bucket>>,
-    ) -> LocalFuture<Result<Running, StartError>> {
-        Self::boxed(world, settings, bucket, DATA_DIR_WAIT)
+    ) -> LocalFuture<Result<RunningBroker, StartError>> {
+        Self::start_boxed(world, settings, bucket, DATA_DIR_WAIT)
     }
 
-    fn boxed(
+    fn start_boxed(
         world: World,
         settings: Settings,
         bucket: Option<Arc<dyn Bucket>>,
-        patience: Duration,
-    ) -> LocalFuture<Result<Running, StartError>> {
+        lock_timeout: Duration,
+    ) -> LocalFuture<Result<RunningBroker, StartError>> {
         // The body of an async fn is compiled anew in each program that calls it, and this is the whole broker.
-        Box::pin(startup::begin(world, settings, bucket, patience))
+        Box::pin(startup::start_broker(world, settings, bucket, lock_timeout))
     }
 
     /// Stands in for a broker that is kept stopped, for ever: its probes are answered, and nothing else is done. Its
@@ -114,7 +114,7 @@ impl Broker {
     ///
     /// # Errors
     /// When the address of the probes cannot be used.
-    pub fn stay_fenced(world: World, settings: Settings) -> LocalFuture<Result<(), StartError>> {
+    pub fn run_fenced(world: World, settings: Settings) -> LocalFuture<Result<(), StartError>> {
         Box::pin(async move {
             if let Some(http) = bind_http(&world, &settings.broker)? {
                 admin_http::serve_fenced(http, &world.clock).await;
@@ -131,12 +131,12 @@ fn failed(logs: &Arc<LogManager>) -> impl Future<Output = String> + use<> {
     async move {
         tokio::select! {
             biased;
-            why = quorum_failed(leaderships) => why,
-            why = failure.wait() => {
+            reason = quorum_failed(leaderships) => reason,
+            reason = failure.wait() => {
                 if let Some(logs) = logs.upgrade() {
-                    logs.distrust_disk();
+                    logs.mark_unclean_if_disk_failed();
                 }
-                format!("this broker's disk has failed: {why}")
+                format!("this broker's disk has failed: {reason}")
             }
         }
     }
@@ -144,8 +144,8 @@ fn failed(logs: &Arc<LogManager>) -> impl Future<Output = String> + use<> {
 
 async fn quorum_failed(mut leaderships: watch::Receiver<Leadership>) -> String {
     loop {
-        if let Some(why) = &leaderships.borrow_and_update().failure {
-            return format!("this broker stopped participating in the metadata quorum: {why}");
+        if let Some(reason) = &leaderships.borrow_and_update().failure {
+            return format!("this broker stopped participating in the metadata quorum: {reason}");
         }
         if leaderships.changed().await.is_err() {
             // It is being stopped.
@@ -154,7 +154,7 @@ async fn quorum_failed(mut leaderships: watch::Receiver<Leadership>) -> String {
     }
 }
 
-impl Running {
+impl RunningBroker {
     /// The requests that are slow, fail or are sampled from now on; those for which there is no room are dropped. Only the
     /// first who asks gets any.
     pub fn spans(&self) -> mpsc::Receiver<Span> {
@@ -169,11 +169,11 @@ impl Running {
     }
 
     /// Completes when clients are served, or the broker's disk has failed.
-    pub fn served(&self) -> LocalFuture<()> {
+    pub fn wait_until_serving(&self) -> LocalFuture<()> {
         let node = Arc::clone(&self.node);
         Box::pin(async move {
             while !node.lifecycle.is_serving() {
-                node.world.clock.sleep(STARTING_STEP).await;
+                node.world.clock.sleep(STARTUP_POLL_INTERVAL).await;
             }
         })
     }
@@ -232,27 +232,27 @@ impl Running {
     /// When not all could be closed, or the marker of a clean stop not be written: the next start looks at all
     /// that is on the disk, and takes longer.
     pub fn stop(self) -> LocalFuture<io::Result<()>> {
-        Box::pin(self.end())
+        Box::pin(self.shut_down())
     }
 
-    async fn end(self) -> io::Result<()> {
-        self.hand_over().await;
-        self.controller.quorum.hand_over().await;
+    async fn shut_down(self) -> io::Result<()> {
+        self.controlled_shutdown().await;
+        self.controller.quorum.transfer_leadership().await;
         self.node.lifecycle.begin_stop();
-        let (mut checkpoints, mut broken) = (Vec::new(), None);
-        for (ended, closed) in self.shards {
+        let (mut checkpoints, mut failure) = (Vec::new(), None);
+        for (thread, closed) in self.shards {
             if let Ok(closed) = closed.await {
                 checkpoints.extend(closed);
             }
-            if let Err(error) = ended.await {
-                broken = Some(format!("a shard thread failed: {error}"));
+            if let Err(error) = thread.await {
+                failure = Some(format!("a shard thread failed: {error}"));
             }
         }
         self.controller.quorum.stop().await;
         // What a failed disk holds is unknown: the next process must not take it for what this one wrote.
-        self.logs.distrust_disk();
-        match broken.or_else(|| self.logs.disk_failure.why().map(str::to_owned)) {
-            Some(why) => Err(io::Error::other(why)),
+        self.logs.mark_unclean_if_disk_failed();
+        match failure.or_else(|| self.logs.disk_failure.reason().map(str::to_owned)) {
+            Some(reason) => Err(io::Error::other(reason)),
             None => self.logs.log_dir.close(&checkpoints),
         }
     }
@@ -261,28 +261,28 @@ impl Running {
     /// started on this thread end with their `LocalSet`, which is to be dropped next.
     pub async fn kill(self) {
         self.node.lifecycle.kill();
-        for (ended, _) in self.shards {
+        for (thread, _) in self.shards {
             // How it ended is no matter.
-            let _ = ended.await;
+            let _ = thread.await;
         }
     }
 
     /// Has the controller give away what this broker leads, if there is anybody to take it.
-    async fn hand_over(&self) {
+    async fn controlled_shutdown(&self) {
         let node = &self.node;
         if node.state().image.live_brokers().count() < 2 {
             return;
         }
-        let mut standing = self.membership.standing();
-        self.membership.leave();
+        let mut status = self.lifecycle.status();
+        self.lifecycle.begin_controlled_shutdown();
         let clock = &node.world.clock;
-        let deadline = clock.tick() + HAND_OVER_MAX;
-        let mut alone = pin!(is_left_alone(node));
-        while !standing.borrow_and_update().may_stop {
+        let deadline = clock.tick() + CONTROLLED_SHUTDOWN_TIMEOUT;
+        let mut no_controller = pin!(controller_unavailable(node));
+        while !status.borrow_and_update().may_stop {
             tokio::select! {
                 biased;
-                changed = standing.changed() => if changed.is_err() { return },
-                () = &mut alone => return,
+                changed = status.changed() => if changed.is_err() { return },
+                () = &mut no_controller => return,
                 () = clock.sleep_until(deadline) => {
                     tracing::warn!(
                         "controlled shutdown timed out; stopping anyway (the controller is not \
@@ -296,14 +296,14 @@ impl Running {
 }
 
 /// Completes when there has been no active controller for longer than an election takes.
-async fn is_left_alone(node: &Node) {
+async fn controller_unavailable(node: &Node) {
     let mut leaderships = node.leaderships();
     loop {
-        let is_led = leaderships.borrow_and_update().leader.is_some();
+        let has_leader = leaderships.borrow_and_update().leader.is_some();
         tokio::select! {
             biased;
             changed = leaderships.changed() => if changed.is_err() { return },
-            () = node.world.clock.sleep(ELECTION_MAX), if !is_led => return,
+            () = node.world.clock.sleep(ELECTION_MAX), if !has_leader => return,
         }
     }
 }

@@ -22,8 +22,8 @@ use world::tasks::spawn_local;
 use super::listeners::bind_optional;
 use super::socket_server::limit_rate;
 use super::{StartError, authentication};
-use crate::memory::{Allowance, Held};
-use crate::net::{ConnectionQuotas, End, accept, until_true};
+use crate::memory::{MemoryBudget, Reservation};
+use crate::net::{CloseReason, ConnectionQuotas, accept, until_true};
 use crate::registry::Registry;
 use crate::security::{Listener, Sasl, Security, Session};
 
@@ -43,13 +43,13 @@ fn security_listener(
     security: &Security,
     broker: &BrokerConfig,
 ) -> Result<Arc<Listener>, ConfigError> {
-    let (all, name) = (&security.listeners, &broker.schema_registry_security_listener);
-    let are_alike = all.len() == 1
-        || all.iter().all(|it| !it.settings.protocol.tls && !it.settings.protocol.sasl);
-    let mut candidates = all.iter().filter(|it| !it.settings.is_super);
-    let found = candidates
+    let (listeners, name) = (&security.listeners, &broker.schema_registry_security_listener);
+    let are_alike = listeners.len() == 1
+        || listeners.iter().all(|it| !it.settings.protocol.tls && !it.settings.protocol.sasl);
+    let mut candidates = listeners.iter().filter(|it| !it.settings.is_super);
+    let listener = candidates
         .find(|it| it.settings.name.eq_ignore_ascii_case(name) || (name.is_empty() && are_alike));
-    found.cloned().ok_or_else(|| ConfigError::Invalid {
+    listener.cloned().ok_or_else(|| ConfigError::Invalid {
         key: "klamm.schema.registry.security.listener".to_owned(),
         value: name.clone(),
         expected: "the name of a listener that is not in klamm.super.listeners".to_owned(),
@@ -67,7 +67,7 @@ fn response_type(headers: &HeaderMap) -> &'static str {
 
 struct Server {
     registry: Arc<Registry>,
-    bodies: Allowance,
+    bodies: MemoryBudget,
     /// Counted apart from those of Kafka clients, against the same settings.
     connections: ConnectionQuotas,
 }
@@ -108,11 +108,11 @@ impl Port {
         let ((sender, connections), node) = (mpsc::channel(64), Arc::clone(&registry.node));
         spawn_local(async move {
             let mut stopping = node.lifecycle.stopping();
-            let pass_on = async |incoming| drop(sender.send(incoming).await);
+            let forward = async |incoming| drop(sender.send(incoming).await);
             tokio::select! {
                 biased;
                 () = until_true(&mut stopping) => {}
-                () = accept(self.socket, &*node.world.clock, pass_on) => {}
+                () = accept(self.socket, &*node.world.clock, forward) => {}
             }
         });
         Accepted { connections, listener: self.listener, registry }
@@ -133,7 +133,7 @@ impl Accepted {
         let open_files_max = registry.node.world.tasks.usage().map(|it| it.open_files_max / 2);
         let server = Rc::new(Server {
             registry,
-            bodies: Allowance::new(BODIES_BYTES_MAX),
+            bodies: MemoryBudget::new(BODIES_BYTES_MAX),
             connections: ConnectionQuotas::new(open_files_max),
         });
         let node = &server.registry.node;
@@ -144,7 +144,7 @@ impl Accepted {
             let Some(delay) = limit_rate(node, PORT_NAME, address).await else { continue };
             let broker = &node.state().settings.broker;
             if server.connections.open() >= CONNECTIONS_MAX
-                || server.connections.enter(address, PORT_NAME, broker).is_err()
+                || server.connections.try_acquire(address, PORT_NAME, broker).is_err()
             {
                 continue;
             }
@@ -174,9 +174,9 @@ struct Connection {
 }
 
 /// A response body, which counts against the limit until it is sent.
-struct Charged(String, #[expect(dead_code, reason = "released on drop")] Held);
+struct ReservedBody(String, #[expect(dead_code, reason = "released on drop")] Reservation);
 
-impl AsRef<[u8]> for Charged {
+impl AsRef<[u8]> for ReservedBody {
     fn as_ref(&self) -> &[u8] {
         self.0.as_bytes()
     }
@@ -184,7 +184,7 @@ impl AsRef<[u8]> for Charged {
 
 impl Drop for Connection {
     fn drop(&mut self) {
-        self.server.connections.leave(self.session.address.ip());
+        self.server.connections.release(self.session.address.ip());
     }
 }
 
@@ -196,7 +196,11 @@ impl Connection {
         }
     }
 
-    async fn run(&self, incoming: Box<dyn world::Incoming>, delay: Duration) -> Result<(), End> {
+    async fn run(
+        &self,
+        incoming: Box<dyn world::Incoming>,
+        delay: Duration,
+    ) -> Result<(), CloseReason> {
         let (node, session) = (&self.server.registry.node, &self.session);
         if !delay.is_zero() {
             node.world.clock.sleep(delay).await;
@@ -208,10 +212,10 @@ impl Connection {
         }
         let service = hyper::service::service_fn(|request: hyper::Request<Incoming>| async {
             let media_type = response_type(request.headers());
-            let mut held = self.server.bodies.hold(0);
+            let mut reservation = self.server.bodies.reserve(0);
             let Response { status, body } =
-                self.respond(request, &mut held).await.unwrap_or_else(Response::from);
-            held.keep(body.len());
+                self.respond(request, &mut reservation).await.unwrap_or_else(Response::from);
+            reservation.resize(body.len());
             let mut response =
                 hyper::Response::builder().status(status).header(CONTENT_TYPE, media_type);
             if status == 401 {
@@ -221,7 +225,10 @@ impl Connection {
             if matches!(*session.sasl.borrow(), Sasl::Failed) {
                 response = response.header(CONNECTION, "close");
             }
-            response.body(http_body_util::Full::new(bytes::Bytes::from_owner(Charged(body, held))))
+            response.body(http_body_util::Full::new(bytes::Bytes::from_owner(ReservedBody(
+                body,
+                reservation,
+            ))))
         });
         let mut options = http1::Builder::new();
         options.auto_date_header(false).header_read_timeout(None).max_buf_size(HEAD_BYTES_MAX);
@@ -235,7 +242,7 @@ impl Connection {
     async fn respond(
         &self,
         request: hyper::Request<Incoming>,
-        held: &mut Held,
+        reservation: &mut Reservation,
     ) -> Result<Response, ApiError> {
         let (Server { registry, bodies, .. }, (head, mut incoming)) =
             (&*self.server, request.into_parts());
@@ -268,7 +275,7 @@ impl Connection {
             let Some(frame) = incoming.frame().await else { break };
             let frame = frame.map_err(|error| ApiError::new(400, error.to_string()))?;
             body.extend_from_slice(&frame.into_data().unwrap_or_default());
-            held.keep(body.len());
+            reservation.resize(body.len());
         }
         let target = head.uri.path_and_query().map_or("/", |it| it.as_str()).to_owned();
         // hyper omits the body of the response.

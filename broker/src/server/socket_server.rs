@@ -14,9 +14,10 @@ use world::tasks::spawn_local;
 use super::authentication::{self, LOGIN_BYTES_MAX, Transport};
 use crate::api::{self, Apis, BETWEEN_BROKERS, ConnectionContext};
 use crate::controller::{ActiveController, connection_lost};
-use crate::memory::{Allowance, Governor, answer_budget, request_budget};
+use crate::memory::{MemoryBudget, MemoryPool, request_budget, response_budget};
 use crate::net::{
-    self, Accepted, ConnectionQuotas, Limits, Moving, Refusal, accept, serve, until_true,
+    self, AcceptedConnection, ConnectionQuotas, Limits, Migration, RejectReason, accept, serve,
+    until_true,
 };
 use crate::node::Node;
 use crate::router::{Job, Router};
@@ -28,7 +29,7 @@ const INFLIGHT_MAX: usize = 64;
 
 /// What brokers ask each other has a bound of its own, however little clients may send: a voter that is behind gets all
 /// metadata as one request. So large may answers be as well, by which brokers without a vote get them.
-const BROKERS_FRAME_BYTES_MAX: usize = 160 << 20;
+const INTER_BROKER_FRAME_BYTES_MAX: usize = 160 << 20;
 
 /// Response bytes that wait for a slow reader before its connection is not read any more.
 const OUTPUT_BYTES_MAX: usize = 8 << 20;
@@ -43,7 +44,7 @@ const LINGER_MAX: Duration = Duration::from_secs(1);
 pub(super) struct SocketServer {
     pub(super) node: Arc<Node>,
     pub(super) connections: Arc<ConnectionQuotas>,
-    pub(super) governor: Governor,
+    pub(super) request_memory: MemoryPool,
     pub(super) shards: Router<Shard>,
     pub(super) apis: Arc<Apis>,
 }
@@ -52,12 +53,12 @@ impl SocketServer {
     pub(super) fn new(controller: &Arc<ActiveController>, shards: Router<Shard>) -> Self {
         let (node, state) = (Arc::clone(&controller.node), controller.node.state());
         let (broker, disk) = (&state.settings.broker, &*node.world.disk);
-        let governor = Governor::new(request_budget(broker, disk));
-        let fetch_memory = Allowance::new(answer_budget(broker, disk));
+        let request_memory = MemoryPool::new(request_budget(broker, disk));
+        let fetch_memory = MemoryBudget::new(response_budget(broker, disk));
         let apis = Arc::new(Apis::new(Arc::clone(controller), fetch_memory));
         let connections =
             Arc::new(ConnectionQuotas::new(node.world.tasks.usage().map(|it| it.open_files_max)));
-        Self { node, connections, governor, shards, apis }
+        Self { node, connections, request_memory, shards, apis }
     }
 }
 
@@ -67,17 +68,19 @@ pub(super) async fn accept_on(
     name: Arc<str>,
     listener: Box<dyn world::Listener>,
 ) {
-    let mut turn = 0;
+    let mut next_shard = 0;
     let clock = Arc::clone(&server.node.world.clock);
-    let dealing = Arc::clone(&server);
+    let acceptor = Arc::clone(&server);
     let serving = accept(listener, &*clock, async move |incoming| {
         let peer = incoming.peer();
-        let state = dealing.node.state();
-        let Some(delay) = limit_rate(&dealing.node, &name, peer.ip()).await else {
-            return dealing.connections.refuse(Refusal::Rate);
+        let state = acceptor.node.state();
+        let Some(delay) = limit_rate(&acceptor.node, &name, peer.ip()).await else {
+            return acceptor.connections.record_rejection(RejectReason::Rate);
         };
-        if let Err(why) = dealing.connections.enter(peer.ip(), &name, &state.settings.broker) {
-            dealing.connections.refuse(why);
+        if let Err(reason) =
+            acceptor.connections.try_acquire(peer.ip(), &name, &state.settings.broker)
+        {
+            acceptor.connections.record_rejection(reason);
             tracing::warn!(
                 %peer,
                 "connection refused: max.connections, max.connections.per.ip or a quarter of the \
@@ -85,13 +88,13 @@ pub(super) async fn accept_on(
             );
             return;
         }
-        turn = (turn + 1) % dealing.shards.len();
+        next_shard = (next_shard + 1) % acceptor.shards.len();
         let name = Arc::clone(&name);
-        let server = Arc::clone(&dealing);
+        let server = Arc::clone(&acceptor);
         let job: Job<Shard> = Box::new(move |shard| {
             spawn_local(serve_on(server, Rc::clone(shard), name, incoming, delay));
         });
-        dealing.shards.shard(turn).send(job);
+        acceptor.shards.shard(next_shard).send(job);
     });
     let mut stopping = server.node.lifecycle.stopping();
     tokio::select! {
@@ -116,9 +119,10 @@ pub(super) async fn limit_rate(node: &Node, listener: &str, address: IpAddr) -> 
         true => Duration::ZERO,
         false => quotas.connect(&state.image.security().quotas, address, clock.tick())?,
     };
-    let pause = quotas.accept(state.settings.broker.max_connection_creation_rate, clock.tick());
-    if !pause.is_zero() {
-        clock.sleep(pause).await;
+    let accept_delay =
+        quotas.accept(state.settings.broker.max_connection_creation_rate, clock.tick());
+    if !accept_delay.is_zero() {
+        clock.sleep(accept_delay).await;
     }
     Some(delay)
 }
@@ -131,7 +135,7 @@ async fn serve_on(
     delay: Duration,
 ) {
     let peer = incoming.peer();
-    let counted = LeaveOnDrop { server: Arc::clone(&server), peer: peer.ip() };
+    let guard = ConnectionGuard { server: Arc::clone(&server), peer: peer.ip() };
     let stream = match incoming.open() {
         Ok(stream) => stream,
         Err(error) => {
@@ -147,8 +151,8 @@ async fn serve_on(
     let context =
         Rc::new(ConnectionContext::new(Arc::clone(&server.apis), shard, listener, session));
     match Box::pin(authentication::establish(&server.node, &context, stream)).await {
-        Ok((stream, transport)) => run(counted, context, stream, transport, BytesMut::new()).await,
-        Err(end) => report_end(&server, &context, &end),
+        Ok((stream, transport)) => run(guard, context, stream, transport, BytesMut::new()).await,
+        Err(reason) => report_close(&server, &context, &reason),
     }
 }
 
@@ -160,115 +164,123 @@ fn set_buffer_sizes(stream: &dyn world::Stream, broker: &BrokerConfig) {
     );
 }
 
-fn report_end(server: &SocketServer, context: &ConnectionContext, end: &net::End) {
+fn report_close(server: &SocketServer, context: &ConnectionContext, reason: &net::CloseReason) {
     let peer = context.peer;
-    if let Some(broker) = context.heartbeats_of.get() {
+    if let Some(broker) = context.heartbeat_broker.get() {
         connection_lost(&server.apis.controller, broker);
     }
-    let why = match end {
-        net::End::Client | net::End::Idle => {
-            tracing::trace!(%peer, %end, "connection ended");
+    let rejection = match reason {
+        net::CloseReason::Client | net::CloseReason::Idle => {
+            tracing::trace!(%peer, end = %reason, "connection ended");
             return;
         }
         // Who has left, also in the middle of a frame, was not refused.
-        net::End::Io(error) | net::End::Frame(net::FrameError::Io(error)) => {
+        net::CloseReason::Io(error) | net::CloseReason::Frame(net::FrameError::Io(error)) => {
             tracing::debug!(%peer, %error, "connection ended");
             return;
         }
         // The audit log has the reason, at a limited rate.
-        net::End::Unauthenticated => return server.connections.refuse(Refusal::Authentication),
-        net::End::LoginTimeout => return server.connections.refuse(Refusal::LoginTimeout),
-        net::End::SlowFrame => Refusal::SlowFrame,
-        net::End::Refused(_) => Refusal::Request,
-        net::End::Reset(_) => Refusal::Starting,
-        net::End::Frame(net::FrameError::Size { .. }) => Refusal::Frame,
+        net::CloseReason::Unauthenticated => {
+            return server.connections.record_rejection(RejectReason::Authentication);
+        }
+        net::CloseReason::LoginTimeout => {
+            return server.connections.record_rejection(RejectReason::LoginTimeout);
+        }
+        net::CloseReason::SlowFrame => RejectReason::SlowFrame,
+        net::CloseReason::Rejected(_) => RejectReason::BadRequest,
+        net::CloseReason::Reset(_) => RejectReason::Starting,
+        net::CloseReason::Frame(net::FrameError::Size { .. }) => RejectReason::BadFrame,
     };
-    server.connections.refuse(why);
-    if matches!(end, net::End::Reset(_)) {
+    server.connections.record_rejection(rejection);
+    if matches!(reason, net::CloseReason::Reset(_)) {
         // Clients retry many times a second, which would bury the reason for a slow start.
-        tracing::debug!(%peer, reason = %end, "connection closed");
+        tracing::debug!(%peer, reason = %reason, "connection closed");
     } else {
-        tracing::info!(%peer, reason = %end, "connection closed");
+        tracing::info!(%peer, reason = %reason, "connection closed");
     }
 }
 
 /// Serves the requests of an identified client on this shard.
 async fn run(
-    counted: LeaveOnDrop,
+    guard: ConnectionGuard,
     context: Rc<ConnectionContext>,
     stream: Box<dyn world::Stream>,
     mut transport: Transport,
-    unread: BytesMut,
+    buffered: BytesMut,
 ) {
-    let (server, node) = (&counted.server, &counted.server.node);
+    let (server, node) = (&guard.server, &guard.server.node);
     let is_internal = context.is_privileged();
     context.sends_files.set(stream.sends_files());
-    let accepted = Accepted {
+    let accepted = AcceptedConnection {
         stream,
-        unread,
+        buffered,
         placement: context.placement(),
-        governor: if is_internal { server.governor.internal() } else { server.governor.clone() },
-        scratch: Rc::clone(&context.shard.scratch),
+        request_memory: if is_internal {
+            server.request_memory.internal()
+        } else {
+            server.request_memory.clone()
+        },
+        buffers: Rc::clone(&context.shard.frame_buffers),
         limits: limits(&node.state().settings.broker, is_internal),
         stopping: node.lifecycle.stopping(),
         next_request: Rc::clone(&context.next_request),
         muted_until: Rc::clone(&context.throttle.muted_until),
     };
-    let served = tokio::select! {
+    let result = tokio::select! {
         biased;
-        end = authentication::revocation(node, &context.session, &mut transport) => Err(end),
-        served = serve(accepted, &*node.world.clock, |frame| api::start(&context, frame)) => served,
+        reason = authentication::revocation(node, &context.session, &mut transport) => Err(reason),
+        result = serve(accepted, &*node.world.clock, |frame| api::start(&context, frame)) => result,
     };
-    match served {
-        Ok(moving) => hand_over(counted, context, moving, transport),
-        Err(end) => report_end(server, &context, &end),
+    match result {
+        Ok(migration) => migrate(guard, context, migration, transport),
+        Err(reason) => report_close(server, &context, &reason),
     }
 }
 
 /// Continues a connection on another shard.
-fn hand_over(
-    counted: LeaveOnDrop,
+fn migrate(
+    guard: ConnectionGuard,
     context: Rc<ConnectionContext>,
-    moving: Moving,
+    migration: Migration,
     transport: Transport,
 ) {
-    let Moving { shard, mut stream, unread } = moving;
+    let Migration { shard, mut stream, buffered } = migration;
     let context =
         Rc::into_inner(context).expect("only the login and ApiVersions have run").detach();
-    let shards = counted.server.shards.clone();
+    let shards = guard.server.shards.clone();
     shards.shard(shard).send(Box::new(move |shard| {
         let context = Rc::new(context.attach(Rc::clone(shard)));
-        match stream.move_here() {
-            Ok(()) => drop(spawn_local(run(counted, context, stream, transport, unread))),
-            Err(error) => report_end(&counted.server, &context, &error.into()),
+        match stream.move_to_current_shard() {
+            Ok(()) => drop(spawn_local(run(guard, context, stream, transport, buffered))),
+            Err(error) => report_close(&guard.server, &context, &error.into()),
         }
     }));
 }
 
 /// Counts the connection out, also when its task is dropped.
-struct LeaveOnDrop {
+struct ConnectionGuard {
     server: Arc<SocketServer>,
     peer: IpAddr,
 }
 
-impl Drop for LeaveOnDrop {
+impl Drop for ConnectionGuard {
     fn drop(&mut self) {
-        self.server.connections.leave(self.peer);
+        self.server.connections.release(self.peer);
     }
 }
 
 /// Whether brokers ask each other this.
-fn is_of_brokers(key: i16) -> bool {
+fn is_inter_broker(key: i16) -> bool {
     // Followers ask as consumers do, for thousands of partitions at once.
-    BETWEEN_BROKERS.iter().chain(&[ApiKey::Fetch]).any(|known| known.number() == key)
+    BETWEEN_BROKERS.iter().chain(&[ApiKey::Fetch]).any(|it| it.number() == key)
 }
 
 fn limits(broker: &BrokerConfig, is_internal: bool) -> Limits {
     let idle = u64::try_from(broker.connections_max_idle_ms).unwrap_or(u64::MAX);
     let frame_bytes_max = usize::try_from(broker.socket_request_max_bytes).unwrap_or(0);
     Limits {
-        frame_bytes_max: Rc::new(move |key| match is_internal && is_of_brokers(key) {
-            true => frame_bytes_max.max(BROKERS_FRAME_BYTES_MAX),
+        frame_bytes_max: Rc::new(move |key| match is_internal && is_inter_broker(key) {
+            true => frame_bytes_max.max(INTER_BROKER_FRAME_BYTES_MAX),
             false if key == ApiKey::SaslAuthenticate.number() => LOGIN_BYTES_MAX,
             false => frame_bytes_max,
         }),

@@ -15,17 +15,18 @@ use world::{Bucket, World};
 use super::listeners::{advertised, bind, bind_http, check_controller_is_local};
 use super::registry_http::Port;
 use super::socket_server::{SocketServer, accept_on};
-use super::{Running, STARTING_STEP, StartError, admin_http, failed};
+use super::{RunningBroker, STARTUP_POLL_INTERVAL, StartError, admin_http, failed};
 use crate::admission::Decompressor;
 use crate::controller::ActiveController;
 use crate::controller_client::{
-    BrokerLifecycle, ControllerChannel, RegistrationInfo, give_lease_back, join, stay,
+    BrokerLifecycle, ControllerChannel, RegistrationInfo, register, release_lease_when_in_sync,
+    run_heartbeats,
 };
 use crate::data_dir::DataDir;
-use crate::exporter::{Exporter, Groups, follow_groups};
+use crate::exporter::{Exporter, GroupLagCache, run_lag_monitor};
 use crate::lifecycle::Lifecycle;
 use crate::log_manager::LogManager;
-use crate::memory::{Allowance, member_budget, offset_budget};
+use crate::memory::{MemoryBudget, member_budget, offset_budget};
 use crate::metadata::{AppliedMetadataOffset, Publisher, State};
 use crate::metrics::Metrics;
 use crate::node::Node;
@@ -35,28 +36,30 @@ use crate::readiness::Readiness;
 use crate::registry::{self, Registry, RegistryTasks};
 use crate::replica_manager::Checkpoints;
 use crate::security::Security;
-use crate::shard::{Routers, Shard, ShardBuilder, Waiting, inboxes, load_shards, start_shards};
-use crate::tier::Tiers;
+use crate::shard::{
+    PendingShard, Routers, Shard, ShardBuilder, inboxes, load_shards, start_shards,
+};
+use crate::tier::TieredStorage;
 use crate::{previous_broker_epoch, replication, tier};
 
 /// How often checkpoint files are brought up to date.
 const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(5);
 
-pub(super) async fn begin(
+pub(super) async fn start_broker(
     world: World,
     settings: Settings,
     bucket: Option<Arc<dyn Bucket>>,
-    patience: Duration,
-) -> Result<Running, StartError> {
+    lock_timeout: Duration,
+) -> Result<RunningBroker, StartError> {
     let broker = settings.broker.clone();
     let security = Arc::new(Security::load(&world, &settings)?);
 
-    let data_dir = take_data_dir(&world, &broker, bucket.as_deref(), patience).await?;
+    let data_dir = acquire_data_dir(&world, &broker, bucket.as_deref(), lock_timeout).await?;
     let log_dir = LogDir::open(Arc::clone(&world.disk), &data_dir.path)?;
-    let proof = previous_broker_epoch::read(&*world.disk, &data_dir.path, log_dir.was_clean());
-    let incarnation = proof.incarnation.unwrap_or_else(|| incarnation(&world));
-    previous_broker_epoch::begin(&*world.disk, &data_dir.path, proof.epoch, incarnation)
-        .map_err(StartError::Proof)?;
+    let previous = previous_broker_epoch::read(&*world.disk, &data_dir.path, log_dir.was_clean());
+    let incarnation = previous.incarnation.unwrap_or_else(|| new_incarnation_id(&world));
+    previous_broker_epoch::write_pending(&*world.disk, &data_dir.path, previous.epoch, incarnation)
+        .map_err(StartError::BrokerEpoch)?;
     let listeners = bind(&world, &broker)?;
     let http = bind_http(&world, &broker)?;
     let registry_port = Port::bind(&world, &security, &broker)?;
@@ -70,19 +73,20 @@ pub(super) async fn begin(
     node.security.start_reloading();
     super::authentication::watch_credentials(&node);
     let world = &node.world;
-    let (tiers, carrier) = Tiers::new(world, &data_dir.path, log_dir.clone(), bucket, &broker);
+    let (tiers, executor) =
+        TieredStorage::new(world, &data_dir.path, log_dir.clone(), bucket, &broker);
     let metrics = Arc::new(Metrics::new(shard_count, &broker, &*world.clock));
     let logs = Arc::new(LogManager::new(Arc::clone(&node), metrics, log_dir, shard_count));
-    let membership = Arc::new(BrokerLifecycle::new(Arc::clone(&node), incarnation));
+    let broker_lifecycle = Arc::new(BrokerLifecycle::new(Arc::clone(&node), incarnation));
     let (inboxes, routers) = inboxes(shard_count);
     let replicas = routers.replicas.clone();
 
     let controller =
         ActiveController::start(Arc::clone(&node), quorum, quorum_ref, logs.ignores_case);
-    let own = Arc::clone(&membership);
-    controller.spawn_tasks(move || own.longest_session(), replicas.clone());
-    if let Some(carrier) = carrier {
-        start_remote_storage(carrier, &tiers, &controller, &broker);
+    let session_source = Arc::clone(&broker_lifecycle);
+    controller.spawn_tasks(move || session_source.longest_session(), replicas.clone());
+    if let Some(executor) = executor {
+        start_remote_storage(executor, &tiers, &controller, &broker);
     }
 
     let (registry, registry_tasks) = Registry::new(&node).unzip();
@@ -90,15 +94,18 @@ pub(super) async fn begin(
         registry,
         decompressor: Decompressor::new(Arc::clone(&node)),
         checkpoints: Arc::new(Checkpoints::new(Arc::clone(&logs), replicas.clone())),
-        group_memory: Allowance::new(member_budget(&node.state().settings.broker, &*world.disk)),
-        offset_memory: Allowance::new(offset_budget(&node.state().settings.broker, &*world.disk)),
-        transaction_memory: Allowance::new(member_budget(
+        group_memory: MemoryBudget::new(member_budget(&node.state().settings.broker, &*world.disk)),
+        offset_memory: MemoryBudget::new(offset_budget(
+            &node.state().settings.broker,
+            &*world.disk,
+        )),
+        transaction_memory: MemoryBudget::new(member_budget(
             &node.state().settings.broker,
             &*world.disk,
         )),
         throttles: Arc::default(),
         logs,
-        membership,
+        membership: broker_lifecycle,
         controller,
         tiers,
         routers,
@@ -108,32 +115,33 @@ pub(super) async fn begin(
     if let Some(http) = http {
         start_http(http, &builder, &server);
     }
-    let (shards, waiting) = start_shards(&builder, inboxes, &server.connections);
+    let (shards, pending_shards) = start_shards(&builder, inboxes, &server.connections);
     if let Some(tasks) = registry_tasks {
         start_registry(&builder, tasks, registry_port);
     }
-    let addresses = listeners.iter().map(|(name, one)| (name.clone(), one.local())).collect();
-    let who = RegistrationInfo {
+    let addresses =
+        listeners.iter().map(|(name, listener)| (name.clone(), listener.local())).collect();
+    let registration = RegistrationInfo {
         directory: data_dir.directory,
         listeners: advertised(world, &broker, &listeners),
         rack: broker.broker_rack.clone(),
-        previous_epoch: proof.epoch,
+        previous_epoch: previous.epoch,
     };
     for (name, listener) in listeners {
         spawn_local(accept_on(Arc::clone(&server), name.into(), listener));
     }
     tokio::select! {
         biased;
-        why = failed(&builder.logs) => return Err(StartError::Metadata(why)),
-        entered = come_up(&builder, who, &data_dir.path, waiting) => entered?,
+        reason = failed(&builder.logs) => return Err(StartError::Metadata(reason)),
+        joined = join_cluster(&builder, registration, &data_dir.path, pending_shards) => joined?,
     }
-    spawn_local(serve(builder.clone()));
-    let ShardBuilder { logs, membership, controller, .. } = builder;
+    spawn_local(start_serving(builder.clone()));
+    let ShardBuilder { logs, membership: broker_lifecycle, controller, .. } = builder;
     let apis = Arc::clone(&server.apis);
-    Ok(Running {
+    Ok(RunningBroker {
         node,
         logs,
-        membership,
+        lifecycle: broker_lifecycle,
         controller,
         apis,
         data_dir,
@@ -145,27 +153,27 @@ pub(super) async fn begin(
 }
 
 /// Determines the cluster id and locks the data directory.
-async fn take_data_dir(
+async fn acquire_data_dir(
     world: &World,
     broker: &BrokerConfig,
     bucket: Option<&dyn Bucket>,
-    patience: Duration,
+    lock_timeout: Duration,
 ) -> Result<DataDir, StartError> {
     let path = Path::new(&broker.log_dir);
     check_controller_is_local(world, broker)?;
-    let votes_elsewhere = |voter: &config::QuorumVoter| voter.id != broker.node_id;
-    if broker.controller_quorum_voters.iter().any(votes_elsewhere)
+    let is_other_node = |voter: &config::QuorumVoter| voter.id != broker.node_id;
+    if broker.controller_quorum_voters.iter().any(is_other_node)
         && broker.cluster_id.is_none()
-        && broker.tier_restore == Restore::Nothing
+        && broker.tier_restore == Restore::Disabled
     {
         return Err(StartError::ClusterId);
     }
     let mut cluster_id = broker.cluster_id.clone();
-    if broker.tier_restore != Restore::Nothing && cluster_id.is_none() {
-        let former = tier::former_cluster_id(world, path, bucket).await;
-        cluster_id = former.map_err(StartError::Bucket)?;
+    if broker.tier_restore != Restore::Disabled && cluster_id.is_none() {
+        let restored_id = tier::cluster_id_to_restore(world, path, bucket).await;
+        cluster_id = restored_id.map_err(StartError::Bucket)?;
     }
-    Ok(DataDir::take(world, path, BrokerId(broker.node_id), cluster_id.as_deref(), patience)
+    Ok(DataDir::acquire(world, path, BrokerId(broker.node_id), cluster_id.as_deref(), lock_timeout)
         .await?)
 }
 
@@ -184,9 +192,9 @@ async fn open_quorum(
         Identity { cluster_id: Arc::clone(&cluster_id), node: id, directory: data_dir.directory };
     let (lifecycle, peers) =
         (Lifecycle::new(), PeerConnector::new(world.clone(), id, Arc::clone(&security)));
-    let (folder, not_ready) = (data_dir.metadata(), lifecycle.not_ready.clone());
+    let (dir, not_ready) = (data_dir.metadata_dir(), lifecycle.not_ready.clone());
     let (quorum, quorum_ref) =
-        Quorum::open(world.clone(), peers.clone(), identity, &folder, publisher, not_ready).await?;
+        Quorum::open(world.clone(), peers.clone(), identity, &dir, publisher, not_ready).await?;
     let (leaderships, applied) = (quorum.leaderships(), AppliedMetadataOffset::new(shard_count));
     let node = Node {
         world,
@@ -204,21 +212,21 @@ async fn open_quorum(
 }
 
 fn start_remote_storage(
-    carrier: tier::Carrier,
-    tiers: &Arc<Tiers>,
+    executor: tier::RequestExecutor,
+    tiers: &Arc<TieredStorage>,
     controller: &Arc<ActiveController>,
     broker: &BrokerConfig,
 ) {
-    spawn_local(carrier.run());
-    spawn_local(tier::begin_life(Arc::clone(controller)));
-    spawn_local(tier::collect(Arc::clone(tiers), Arc::clone(controller)));
-    spawn_local(Arc::clone(tiers).yield_room());
-    spawn_local(tier::keep_state(Arc::clone(tiers), Arc::clone(&controller.node)));
-    if broker.tier_restore == Restore::Whole {
+    spawn_local(executor.run());
+    spawn_local(tier::start_first_incarnation(Arc::clone(controller)));
+    spawn_local(tier::collect_deleted_topics(Arc::clone(tiers), Arc::clone(controller)));
+    spawn_local(Arc::clone(tiers).monitor_disk_space());
+    spawn_local(tier::upload_metadata_snapshots(Arc::clone(tiers), Arc::clone(&controller.node)));
+    if broker.tier_restore == Restore::Full {
         spawn_local(tier::restore(Arc::clone(tiers), Arc::clone(controller)));
     } else {
         // Also where the settings do not say so any more: a read-only copy stays one.
-        spawn_local(tier::mirror(Arc::clone(tiers), Arc::clone(controller)));
+        spawn_local(tier::run_read_only_copy(Arc::clone(tiers), Arc::clone(controller)));
     }
 }
 
@@ -239,7 +247,7 @@ fn start_registry(builder: &ShardBuilder, tasks: RegistryTasks, port: Option<Por
 fn start_http(listener: Box<dyn world::Listener>, builder: &ShardBuilder, server: &SocketServer) {
     let ShardBuilder {
         logs,
-        membership,
+        membership: broker_lifecycle,
         throttles,
         controller,
         tiers,
@@ -247,16 +255,16 @@ fn start_http(listener: Box<dyn world::Listener>, builder: &ShardBuilder, server
         routers: Routers { shards, .. },
         ..
     } = builder.clone();
-    let readiness = Readiness::new(membership, logs.disk_failure.clone(), Arc::clone(&tiers));
+    let readiness = Readiness::new(broker_lifecycle, logs.disk_failure.clone(), Arc::clone(&tiers));
     let exporter = Arc::new(Exporter {
         node: Arc::clone(&logs.node),
         metrics: Arc::clone(&logs.metrics),
         connections: Arc::clone(&server.connections),
         readiness: Arc::new(readiness),
-        governor: server.governor.clone(),
+        request_memory: server.request_memory.clone(),
         apis: Arc::clone(&server.apis),
         fetch_memory: server.apis.fetch_memory.clone(),
-        groups: Groups::default(),
+        group_lag: GroupLagCache::default(),
         registry: builder.registry.clone(),
         transaction_memory: builder.transaction_memory.clone(),
         controller,
@@ -268,26 +276,26 @@ fn start_http(listener: Box<dyn world::Listener>, builder: &ShardBuilder, server
         offset_memory: builder.offset_memory.clone(),
     });
     spawn_local(admin_http::serve(listener, Arc::clone(&exporter)));
-    spawn_local(follow_groups(exporter));
+    spawn_local(run_lag_monitor(exporter));
 }
 
 /// Tells this process from others of the same broker.
-fn incarnation(world: &World) -> Uuid {
+fn new_incarnation_id(world: &World) -> Uuid {
     let mut bytes = [0; 16];
-    world.dice.fill("incarnation", &mut bytes);
+    world.rng.fill("incarnation", &mut bytes);
     Uuid(bytes)
 }
 
 /// Registers the broker, opens the logs that it then has, and waits until it is let in.
-async fn come_up(
+async fn join_cluster(
     builder: &ShardBuilder,
-    who: RegistrationInfo,
+    registration: RegistrationInfo,
     data_dir: &Path,
-    waiting: Vec<Waiting>,
+    pending_shards: Vec<PendingShard>,
 ) -> Result<(), StartError> {
     let ShardBuilder {
         logs,
-        membership,
+        membership: broker_lifecycle,
         controller,
         checkpoints,
         routers: Routers { replicas, .. },
@@ -295,29 +303,30 @@ async fn come_up(
     } = builder;
     let node = &logs.node;
     let channel = ControllerChannel::new(controller);
-    let epoch = join(membership, &channel, &who).await;
+    let epoch = register(broker_lifecycle, &channel, &registration).await;
     // The state in which it is registered holds all topics that it can have logs of.
-    let state = registered(node, epoch).await;
+    let state = wait_until_registered(node, epoch).await;
     logs.prepare(&state).await?;
-    load_shards(&state, waiting).await.ok_or(StartError::Shard)?;
-    replication::give_up_at_start(membership, replicas, &channel).await;
-    previous_broker_epoch::keep(&*node.world.disk, data_dir, epoch).map_err(StartError::Proof)?;
-    logs.log_dir.trust();
-    spawn_local(checkpoint_now_and_then(Arc::clone(logs), Arc::clone(checkpoints)));
-    membership.serve();
-    spawn_local(stay(
-        Arc::clone(membership),
+    load_shards(&state, pending_shards).await.ok_or(StartError::Shard)?;
+    replication::resign_at_startup(broker_lifecycle, replicas, &channel).await;
+    previous_broker_epoch::write_registered(&*node.world.disk, data_dir, epoch)
+        .map_err(StartError::BrokerEpoch)?;
+    logs.log_dir.record_boot_id();
+    spawn_local(run_periodic_checkpoints(Arc::clone(logs), Arc::clone(checkpoints)));
+    broker_lifecycle.set_ready_to_unfence();
+    spawn_local(run_heartbeats(
+        Arc::clone(broker_lifecycle),
         channel,
-        who,
+        registration,
         data_dir.to_owned(),
         logs.disk_failure.clone(),
     ));
-    admitted(membership).await;
+    wait_until_unfenced(broker_lifecycle).await;
     Ok(())
 }
 
 /// The first state in which this broker is registered with `epoch`.
-async fn registered(node: &Arc<Node>, epoch: i64) -> Arc<State> {
+async fn wait_until_registered(node: &Arc<Node>, epoch: i64) -> Arc<State> {
     let mut states = node.states();
     loop {
         let state = Arc::clone(&states.borrow_and_update());
@@ -331,47 +340,52 @@ async fn registered(node: &Arc<Node>, epoch: i64) -> Arc<State> {
 }
 
 /// Waits until the controller lets this broker lead.
-async fn admitted(membership: &BrokerLifecycle) {
-    let mut standing = membership.standing();
-    while !standing.borrow_and_update().is_unfenced {
-        if standing.changed().await.is_err() {
+async fn wait_until_unfenced(broker_lifecycle: &BrokerLifecycle) {
+    let mut status = broker_lifecycle.status();
+    while !status.borrow_and_update().is_unfenced {
+        if status.changed().await.is_err() {
             return;
         }
     }
 }
 
 /// Serves clients once the groups of what this broker leads by now are read.
-async fn serve(builder: ShardBuilder) {
-    let ShardBuilder { logs, membership, controller, routers: Routers { shards, .. }, .. } =
-        builder;
+async fn start_serving(builder: ShardBuilder) {
+    let ShardBuilder {
+        logs,
+        membership: broker_lifecycle,
+        controller,
+        routers: Routers { shards, .. },
+        ..
+    } = builder;
     let node = &logs.node;
     // The heartbeat response can arrive before the metadata that unfences this broker and makes it a leader.
-    let is_behind = || {
-        membership.standing().borrow().is_unfenced
+    let is_image_stale = || {
+        broker_lifecycle.status().borrow().is_unfenced
             && node.state().image.broker(node.id).is_some_and(|it| it.fenced)
     };
-    while is_behind() && logs.disk_failure.why().is_none() {
-        node.world.clock.sleep(STARTING_STEP).await;
+    while is_image_stale() && logs.disk_failure.reason().is_none() {
+        node.world.clock.sleep(STARTUP_POLL_INTERVAL).await;
     }
-    node.applied.reached(node.state().version).await;
+    node.applied.wait_for(node.state().version).await;
     for index in 0..shards.len() {
         let is_loaded = |shard: &Rc<Shard>| shard.groups.is_loaded();
         while shards.shard(index).call(is_loaded).await == Some(false)
-            && logs.disk_failure.why().is_none()
+            && logs.disk_failure.reason().is_none()
         {
-            node.world.clock.sleep(STARTING_STEP).await;
+            node.world.clock.sleep(STARTUP_POLL_INTERVAL).await;
         }
     }
     registry::warn_if_disabled(&node.state());
     node.lifecycle.set_ready();
-    give_lease_back(&membership, &ControllerChannel::new(&controller)).await;
+    release_lease_when_in_sync(&broker_lifecycle, &ControllerChannel::new(&controller)).await;
 }
 
-async fn checkpoint_now_and_then(logs: Arc<LogManager>, checkpoints: Arc<Checkpoints>) {
+async fn run_periodic_checkpoints(logs: Arc<LogManager>, checkpoints: Arc<Checkpoints>) {
     let node = &logs.node;
     loop {
         node.world.clock.sleep(CHECKPOINT_INTERVAL).await;
-        logs.log_dir.breathe();
+        logs.log_dir.release_idle_buffers();
         if let Err(error) = checkpoints.write().await
             && !node.lifecycle.is_stopping()
         {

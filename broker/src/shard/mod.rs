@@ -12,8 +12,8 @@ use std::sync::Arc;
 
 use config::BrokerConfig;
 use engine::TopicId;
+use engine::fetch_session::{FetchSessions, SessionConfig};
 use engine::metadata::{CONSUMER_OFFSETS, TRANSACTION_STATE};
-use engine::session::{FetchSessions, SessionConfig};
 
 use crate::admission::{Admission, Decompressor};
 use crate::controller::ActiveController;
@@ -21,21 +21,21 @@ use crate::controller_client::{BrokerLifecycle, ControllerChannel};
 use crate::coordinator::GroupCoordinator;
 use crate::ids::PartitionId;
 use crate::log_manager::LogManager;
-use crate::memory::Allowance;
+use crate::memory::MemoryBudget;
 use crate::net::FrameBuffers;
 use crate::partition::{DirtyPartitions, PartitionRef};
 use crate::peer_connections::PeerConnections;
 use crate::registry::{self, Registry};
 use crate::replica_manager::{Checkpoints, PartitionListener, ReplicaManager, Throttles};
-use crate::replication::Replication;
+use crate::replication::FetcherManager;
 use crate::router::Router;
 use crate::share::{ShareDependencies, SharePartitions};
-use crate::tier::{RemoteLogManager, Tiers, begin_behind};
+use crate::tier::{RemoteLogManager, TieredStorage, reset_to_remote_end};
 use crate::trace::Tracer;
 use crate::transactions::TransactionManager;
 
 pub(crate) use self::inbox::{Routers, inboxes};
-pub(crate) use self::thread::{Started, Waiting, load_shards, start_shards};
+pub(crate) use self::thread::{PendingShard, RunningShards, load_shards, start_shards};
 
 /// The broker-wide components that a new shard distributes among its services.
 #[derive(Clone)]
@@ -45,10 +45,10 @@ pub(crate) struct ShardBuilder {
     pub(crate) throttles: Arc<Throttles>,
     pub(crate) checkpoints: Arc<Checkpoints>,
     pub(crate) controller: Arc<ActiveController>,
-    pub(crate) tiers: Arc<Tiers>,
-    pub(crate) group_memory: Allowance,
-    pub(crate) offset_memory: Allowance,
-    pub(crate) transaction_memory: Allowance,
+    pub(crate) tiers: Arc<TieredStorage>,
+    pub(crate) group_memory: MemoryBudget,
+    pub(crate) offset_memory: MemoryBudget,
+    pub(crate) transaction_memory: MemoryBudget,
     pub(crate) registry: Option<Arc<Registry>>,
     pub(crate) decompressor: Arc<Decompressor>,
     pub(crate) routers: Routers,
@@ -114,11 +114,11 @@ impl ShardBuilder {
             };
             Shard {
                 share: SharePartitions::new(share, routers.share),
-                replication: Replication::new(Rc::clone(&replicas), Rc::clone(&remote_log)),
-                tracer: Tracer::new(&*replicas.node.world.dice, broker),
-                scratch: Rc::new(RefCell::new(FrameBuffers::new(frame_budget))),
+                replication: FetcherManager::new(Rc::clone(&replicas), Rc::clone(&remote_log)),
+                tracer: Tracer::new(&*replicas.node.world.rng, broker),
+                frame_buffers: Rc::new(RefCell::new(FrameBuffers::new(frame_budget))),
                 sessions: RefCell::new(FetchSessions::new(sessions)),
-                news: RefCell::default(),
+                dirty_partitions: RefCell::default(),
                 router: routers.shards,
                 replicas,
                 groups,
@@ -141,18 +141,18 @@ pub(crate) struct Shard {
     pub(crate) share: Rc<SharePartitions>,
     /// `None` while the schema registry is off.
     pub(crate) registry: Option<Arc<Registry>>,
-    replication: Replication,
+    replication: FetcherManager,
     pub(crate) remote_log: Rc<RemoteLogManager>,
     pub(crate) router: Router<Self>,
     /// Carries this shard's client requests to the active controller.
     pub(crate) channel: Rc<ControllerChannel>,
     pub(crate) tracer: Tracer,
     /// The read buffer that this shard's connections share.
-    pub(crate) scratch: Rc<RefCell<FrameBuffers>>,
+    pub(crate) frame_buffers: Rc<RefCell<FrameBuffers>>,
     /// The incremental fetch sessions of this shard's connections (KIP-227).
     pub(crate) sessions: RefCell<FetchSessions>,
     /// The changed partitions of each follower session, by session id.
-    pub(crate) news: RefCell<BTreeMap<i32, Arc<DirtyPartitions>>>,
+    pub(crate) dirty_partitions: RefCell<BTreeMap<i32, Arc<DirtyPartitions>>>,
 }
 
 impl Shard {
@@ -181,12 +181,12 @@ impl PartitionListener for Shard {
             (partition.id(), partition.fetcher_key(), partition.is_leader(), topic)
         };
         self.replication.assign(partition, key);
-        begin_behind(&self.remote_log, partition);
+        reset_to_remote_end(&self.remote_log, partition);
         let epoch = partition.borrow().leader_epoch();
         self.share.follow_leadership(id, is_leader.then_some(epoch));
         match &*topic {
-            CONSUMER_OFFSETS => self.groups.follow_leadership(id, is_leader),
-            TRANSACTION_STATE => self.transactions.coordinator.follow_leadership(id, is_leader),
+            CONSUMER_OFFSETS => self.groups.on_leadership_change(id, is_leader),
+            TRANSACTION_STATE => self.transactions.coordinator.on_leadership_change(id, is_leader),
             _ => {}
         }
     }
@@ -194,13 +194,13 @@ impl PartitionListener for Shard {
     fn on_removed(&self, partition: &PartitionRef) {
         let id = partition.borrow().id();
         self.replication.assign(partition, None);
-        self.groups.follow_leadership(id, false);
-        self.transactions.coordinator.follow_leadership(id, false);
+        self.groups.on_leadership_change(id, false);
+        self.transactions.coordinator.on_leadership_change(id, false);
         self.share.follow_leadership(id, None);
     }
 
     fn on_truncated(&self, id: PartitionId) {
-        self.replication.ask_anew(id);
+        self.replication.refetch(id);
     }
 
     fn on_topics_deleted(&self, topics: &[(Arc<str>, TopicId)]) {
@@ -209,10 +209,10 @@ impl PartitionListener for Shard {
     }
 
     fn on_settings(&self, broker: &BrokerConfig) {
-        self.tracer.obey(broker);
+        self.tracer.configure(broker);
     }
 
     fn upload_error(&self) -> Option<String> {
-        self.remote_log.tiers.why_not_copied()
+        self.remote_log.tiers.upload_error()
     }
 }

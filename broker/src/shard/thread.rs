@@ -20,11 +20,11 @@ use crate::net::{ConnectionQuotas, until_true};
 use crate::{replication, share, tier};
 
 /// Shards that run: when they end, and what they then say of their logs.
-pub(crate) type Started = Vec<(ShardHandle, oneshot::Receiver<Vec<Checkpoint>>)>;
+pub(crate) type RunningShards = Vec<(ShardHandle, oneshot::Receiver<Vec<Checkpoint>>)>;
 
 /// A shard that serves connections and has yet to open its logs.
-pub(crate) struct Waiting {
-    begin: oneshot::Sender<Arc<State>>,
+pub(crate) struct PendingShard {
+    state_tx: oneshot::Sender<Arc<State>>,
     loaded: oneshot::Receiver<()>,
 }
 
@@ -33,29 +33,36 @@ pub(crate) fn start_shards(
     builder: &ShardBuilder,
     inboxes: Vec<Inbox>,
     connections: &Arc<ConnectionQuotas>,
-) -> (Started, Vec<Waiting>) {
+) -> (RunningShards, Vec<PendingShard>) {
     let tasks = &builder.logs.node.world.tasks;
     let mut started = Vec::new();
-    let mut waiting = Vec::new();
+    let mut pending = Vec::new();
     for (index, inbox) in inboxes.into_iter().enumerate() {
-        let (begin, begun) = oneshot::channel();
-        let (tell, loaded) = oneshot::channel();
-        let (close, closed) = oneshot::channel();
+        let (state_tx, state_rx) = oneshot::channel();
+        let (loaded_tx, loaded) = oneshot::channel();
+        let (checkpoints_tx, checkpoints_rx) = oneshot::channel();
         let (builder, connections) = (builder.clone(), Arc::clone(connections));
         let main: Box<dyn FnOnce() -> LocalFuture<()> + Send> = Box::new(move || {
-            Box::pin(run_shard(index, builder, connections, inbox, (begun, tell), close))
+            Box::pin(run_shard(
+                index,
+                builder,
+                connections,
+                inbox,
+                (state_rx, loaded_tx),
+                checkpoints_tx,
+            ))
         });
-        started.push((tasks.start_shard(format!("shard-{index}"), main), closed));
-        waiting.push(Waiting { begin, loaded });
+        started.push((tasks.start_shard(format!("shard-{index}"), main), checkpoints_rx));
+        pending.push(PendingShard { state_tx, loaded });
     }
-    (started, waiting)
+    (started, pending)
 }
 
 /// Has every shard load its logs. Returns `None` if a shard has exited.
-pub(crate) async fn load_shards(state: &Arc<State>, waiting: Vec<Waiting>) -> Option<()> {
+pub(crate) async fn load_shards(state: &Arc<State>, pending: Vec<PendingShard>) -> Option<()> {
     let mut loading = Vec::new();
-    for Waiting { begin, loaded } in waiting {
-        begin.send(Arc::clone(state)).ok()?;
+    for PendingShard { state_tx, loaded } in pending {
+        state_tx.send(Arc::clone(state)).ok()?;
         loading.push(loaded);
     }
     for loaded in loading {
@@ -71,23 +78,23 @@ async fn run_shard(
     connections: Arc<ConnectionQuotas>,
     inbox: Inbox,
     loading: (oneshot::Receiver<Arc<State>>, oneshot::Sender<()>),
-    closed: oneshot::Sender<Vec<Checkpoint>>,
+    checkpoints_tx: oneshot::Sender<Vec<Checkpoint>>,
 ) {
     let mut killed = builder.logs.node.lifecycle.killed();
     tokio::select! {
         biased;
         () = until_true(&mut killed) => {}
-        () = live_shard(index, builder, connections, inbox, loading, closed) => {}
+        () = shard_main(index, builder, connections, inbox, loading, checkpoints_tx) => {}
     }
 }
 
-async fn live_shard(
+async fn shard_main(
     index: usize,
     builder: ShardBuilder,
     connections: Arc<ConnectionQuotas>,
     mut inbox: Inbox,
-    (begun, loaded): (oneshot::Receiver<Arc<State>>, oneshot::Sender<()>),
-    closed: oneshot::Sender<Vec<Checkpoint>>,
+    (state_rx, loaded): (oneshot::Receiver<Arc<State>>, oneshot::Sender<()>),
+    checkpoints_tx: oneshot::Sender<Vec<Checkpoint>>,
 ) {
     let controller = Arc::clone(&builder.controller);
     let shard = builder.build(index);
@@ -95,7 +102,7 @@ async fn live_shard(
     let loading = Rc::clone(&shard);
     spawn_local(async move {
         // Nobody begins if the broker does not start.
-        if let Ok(state) = begun.await {
+        if let Ok(state) = state_rx.await {
             load_shard(&loading, &controller, state).await;
             let _ = loaded.send(());
         }
@@ -116,35 +123,35 @@ async fn live_shard(
     shard.groups.close();
     shard.transactions.coordinator.close();
     shard.replication.close();
-    let _ = closed.send(shard.replicas.close().await);
+    let _ = checkpoints_tx.send(shard.replicas.close().await);
 }
 
 /// Opens the shard's logs and begins what goes on beside requests.
 async fn load_shard(shard: &Rc<Shard>, controller: &Arc<ActiveController>, state: Arc<State>) {
     let replicas = &shard.replicas;
     replicas.load(&state).await;
-    spawn_local(Rc::clone(replicas).write_rounds());
-    spawn_local(Rc::clone(replicas).flush_now_and_then());
-    spawn_local(Rc::clone(replicas).housekeep());
+    spawn_local(Rc::clone(replicas).run_writer());
+    spawn_local(Rc::clone(replicas).run_periodic_flush());
+    spawn_local(Rc::clone(replicas).run_housekeeping());
     spawn_local(Rc::clone(replicas).checkpoint_by_bytes());
     spawn_local(Rc::clone(replicas).expire_read_caches());
-    spawn_local(Rc::clone(replicas).compact_now_and_then());
+    spawn_local(Rc::clone(replicas).run_log_cleaner());
     spawn_local(Rc::clone(replicas).verify_logs());
-    spawn_local(replication::propose_changes(
+    spawn_local(replication::run_isr_updates(
         Rc::clone(replicas),
         ControllerChannel::new(controller),
     ));
-    spawn_local(replication::replace_damaged(
+    spawn_local(replication::replace_corrupt_replicas(
         Rc::clone(replicas),
         ControllerChannel::new(controller),
     ));
-    spawn_local(tier::tend(Rc::clone(&shard.remote_log)));
+    spawn_local(tier::run_remote_tasks(Rc::clone(&shard.remote_log)));
     spawn_local(tier::scrub(Rc::clone(&shard.remote_log)));
     spawn_local(share::resume_dead_letters(Rc::clone(&shard.share)));
     spawn_local(Rc::clone(replicas).apply_metadata(state));
     if replicas.index == 0 {
         spawn_local(tier::pace(Arc::clone(&shard.remote_log.tiers), Arc::clone(&replicas.logs)));
-        spawn_local(strays::tend(Arc::clone(&replicas.logs)));
+        spawn_local(strays::run_cleanup(Arc::clone(&replicas.logs)));
     }
 }
 
@@ -152,21 +159,21 @@ async fn release_frame_buffers(shard: Rc<Shard>) {
     const INTERVAL: Duration = Duration::from_secs(2);
     loop {
         shard.replicas.node.world.clock.sleep(INTERVAL).await;
-        shard.scratch.borrow_mut().clear();
+        shard.frame_buffers.borrow_mut().clear();
     }
 }
 
 /// Lets requests that run come to their end, for a bounded time.
 async fn drain(shard: &Rc<Shard>, connections: &ConnectionQuotas, inbox: &mut Inbox) {
-    const STEP: Duration = Duration::from_millis(10);
+    const POLL_INTERVAL: Duration = Duration::from_millis(10);
     let clock = &shard.replicas.node.world.clock;
-    let bound = shard.replicas.node.state().settings.broker.shutdown_timeout_ms;
-    let deadline = clock.tick() + Duration::from_millis(bound.unsigned_abs());
+    let timeout_ms = shard.replicas.node.state().settings.broker.shutdown_timeout_ms;
+    let deadline = clock.tick() + Duration::from_millis(timeout_ms.unsigned_abs());
     while connections.open() > 0 && clock.tick() < deadline {
         tokio::select! {
             biased;
             job = inbox.recv() => if let Some(job) = job { job.run(shard) },
-            () = clock.sleep(STEP) => {}
+            () = clock.sleep(POLL_INTERVAL) => {}
         }
     }
 }

@@ -4,7 +4,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use engine::Offset;
-use engine::log::compact::Aborts;
+use engine::log::compact::AbortedTransactions;
 use engine::share::{Acquired, Demand, LogSlice, ShareError};
 use wire::ErrorCode;
 use wire::record::Batches;
@@ -14,8 +14,8 @@ use super::partition::{LedPartition, Status};
 use super::peers::check;
 use crate::ids::PartitionId;
 use crate::log_reader::{LogReadResult, LogReader, Reader};
+use crate::partition::FetchIsolation;
 use crate::partition::FetchWait;
-use crate::partition::View;
 
 /// Log reads per partition before other work gets a turn.
 const READS_MAX: usize = 16;
@@ -82,8 +82,8 @@ impl ShareRead {
             return result.map(|()| acquired);
         }
         // An error in a later read is left to the next fetch.
-        let (counts, count) = (share.replicas.counts(), acquired.count());
-        counts.sent(
+        let (counts, count) = (share.replicas.counters(), acquired.count());
+        counts.record_sent(
             partition.replica.borrow().topic_counters(),
             acquired.records.len() as u64,
             count,
@@ -115,12 +115,12 @@ impl ShareRead {
                 partition.change(|state| state.skip_deleted(log_start));
                 continue;
             }
-            partition.replica.borrow_mut().watch(View::Committed, &self.wait, 0);
+            partition.replica.borrow_mut().watch(FetchIsolation::HighWatermark, &self.wait, 0);
             if from >= partition.replica.borrow().offsets().high_watermark {
                 return Ok(());
             }
             let bytes = sizes.bytes_for(self.demand.records.min(available.end - from));
-            let mut found = read(
+            let mut result = read(
                 share,
                 partition.id,
                 from,
@@ -128,30 +128,30 @@ impl ShareRead {
                 committed,
             )
             .await;
-            found.load.iter().for_each(|load| load.watch(&self.wait));
-            if found.error == ErrorCode::OffsetOutOfRange.number() {
+            result.load.iter().for_each(|load| load.watch(&self.wait));
+            if result.error == ErrorCode::OffsetOutOfRange.number() {
                 // Retention ran during the read.
                 continue;
             }
-            check(found.error, None)?;
-            if found.bytes == 0
-                || (found.bytes < self.min_bytes && !self.demand.has_records && !found.is_cut())
+            check(result.error, None)?;
+            if result.bytes == 0
+                || (result.bytes < self.min_bytes && !self.demand.has_records && !result.has_more())
             {
                 return Ok(());
             }
-            share.replicas.counts().reads[found.from as usize].one();
-            sizes.update(&found.records);
+            share.replicas.counters().reads[result.source as usize].inc();
+            sizes.update(&result.records);
             let aborted = if committed {
-                found.aborted_batches(&share.replicas).await?
+                result.aborted_batches(&share.replicas).await?
             } else {
-                Aborts::default()
+                AbortedTransactions::default()
             };
             // Leadership may have moved during the read.
             share.led_log(partition.id)?;
             if partition.status() != Status::Active {
                 return Ok(());
             }
-            let slice = LogSlice { from, records: found.records, aborted };
+            let slice = LogSlice { from, records: result.records, aborted };
             let now = share.replicas.now().tick;
             match partition.change(|state| state.acquire(&slice, &mut self.demand, acquired, now)) {
                 Some(offset) => next = offset,
@@ -171,7 +171,7 @@ pub(super) async fn read(
     max_bytes: usize,
     committed: bool,
 ) -> LogReadResult {
-    let reader = Reader::Consumer { committed, rack: None };
+    let reader = Reader::Consumer { read_committed: committed, rack: None };
     let reader = LogReader { replicas: &share.replicas, tiers: &share.tiers, reader: &reader };
     reader.read_partition(id, from, max_bytes.clamp(1, READ_BYTES_MAX)).await
 }

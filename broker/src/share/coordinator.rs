@@ -10,13 +10,13 @@ use wire::{ErrorCode, ReadShareGroupStateRequest, Str, WriteShareGroupStateReque
 use super::SharePartitions;
 use super::partition::LedPartition;
 use super::peers::check;
-use crate::coordinator::partition_of;
+use crate::coordinator::group_partition;
 use crate::ids::PartitionId;
 
 /// The coordinator's partition, unless this broker leads it.
 fn remote(share: &SharePartitions, group: &str) -> Result<Option<PartitionId>, ErrorCode> {
     let node = &share.replicas.node;
-    let id = partition_of(&node.state(), group).ok_or(ErrorCode::GroupIdNotFound)?;
+    let id = group_partition(&node.state(), group).ok_or(ErrorCode::GroupIdNotFound)?;
     Ok((node.leader_of(id) != Some(node.id)).then_some(id))
 }
 

@@ -71,7 +71,7 @@ async fn write_batch(
     partition: &LedPartition,
     warn_at: &mut Duration,
 ) -> Result<(), ShareError> {
-    let (node, counts) = (&share.replicas.node, &share.replicas.counts().share);
+    let (node, counts) = (&share.replicas.node, &share.replicas.counters().share);
     let ranges: Vec<_> = partition.state.borrow().archiving().collect();
     partition.stored().await.map_err(|_| ErrorCode::NotLeaderOrFollower)?;
     let cluster = node.state();
@@ -161,10 +161,10 @@ async fn read_originals(
     if from < log_start {
         return Ok((Records::EMPTY, log_start));
     }
-    let found = read(share, partition.id, from, READ_BYTES_MAX, false).await;
-    check(found.error, None)?;
-    match found.next() {
-        end if end > from => Ok((found.records, end)),
+    let result = read(share, partition.id, from, READ_BYTES_MAX, false).await;
+    check(result.error, None)?;
+    match result.next_offset() {
+        end if end > from => Ok((result.records, end)),
         _ => Err(ShareError::new(
             ErrorCode::OffsetNotAvailable,
             format!("offset {from} cannot be read yet"),
@@ -202,7 +202,7 @@ async fn destination(
     };
     let config = state
         .settings
-        .topic_as_known(&state.image.config(&Resource::Topic(Arc::clone(&topic.name))));
+        .topic_lenient(&state.image.config(&Resource::Topic(Arc::clone(&topic.name))));
     if !config.dead_letter_enable {
         return Err(invalid(&format!("must have {OPT_IN}=true")));
     }
@@ -230,7 +230,7 @@ async fn create(share: &SharePartitions, name: &str) -> Result<(), ShareError> {
     let request = CreateTopicsRequest { topics: vec![topic], ..Default::default() };
     let change = format!("auto-create {name} for dead letters");
     share.replicas.node.security.audit.own_change(wire::ApiKey::CreateTopics, &change);
-    let response = share.controller.ask(request, SHARE_WRITE_TIMEOUT).await;
+    let response = share.controller.send(request, SHARE_WRITE_TIMEOUT).await;
     let response =
         response.map_err(|error| ShareError::new(ErrorCode::NotController, error.to_string()))?;
     response.topics.iter().try_for_each(|it| check(it.error_code, it.error_message.as_ref()))

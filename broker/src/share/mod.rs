@@ -27,12 +27,12 @@ use crate::controller_client::ControllerChannel;
 use crate::coordinator::GroupCoordinator;
 use crate::errors::KafkaCode;
 use crate::ids::PartitionId;
-use crate::log_reader::refusal;
+use crate::log_reader::check_leader_read;
 use crate::partition::PartitionRef;
 use crate::peer_connections::PeerConnections;
 use crate::replica_manager::ReplicaManager;
 use crate::router::Router;
-use crate::tier::Tiers;
+use crate::tier::TieredStorage;
 
 /// Completes when earlier changes are stored, and fails if the share partition is dropped first.
 pub(crate) type Stored = oneshot::Receiver<()>;
@@ -42,7 +42,7 @@ type ByGroup = BTreeMap<Arc<str>, Rc<LedPartition>>;
 /// The components of its shard that [`SharePartitions`] uses.
 pub(crate) struct ShareDependencies {
     pub(crate) replicas: Rc<ReplicaManager>,
-    pub(crate) tiers: Arc<Tiers>,
+    pub(crate) tiers: Arc<TieredStorage>,
     pub(crate) groups: Rc<GroupCoordinator>,
     pub(crate) admission: Rc<Admission>,
     pub(crate) controller: Rc<ControllerChannel>,
@@ -52,7 +52,7 @@ pub(crate) struct ShareDependencies {
 /// The share partitions of one shard.
 pub(crate) struct SharePartitions {
     replicas: Rc<ReplicaManager>,
-    tiers: Arc<Tiers>,
+    tiers: Arc<TieredStorage>,
     groups: Rc<GroupCoordinator>,
     admission: Rc<Admission>,
     controller: Rc<ControllerChannel>,
@@ -157,7 +157,7 @@ impl SharePartitions {
     /// A partition of this shard, if the broker leads it and holds its lease.
     pub(crate) fn led_log(&self, id: PartitionId) -> Result<PartitionRef, ErrorCode> {
         let log = self.replicas.partition(id).map_err(|missing| missing.code())?;
-        let refused = refusal(&self.replicas, &log.borrow(), -1);
+        let refused = check_leader_read(&self.replicas, &log.borrow(), -1);
         refused.map_or(Ok(log), Err)
     }
 

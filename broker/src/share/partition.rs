@@ -14,8 +14,8 @@ use super::SharePartitions;
 use super::Stored;
 use super::acquire::SizeEstimate;
 use crate::ids::PartitionId;
-use crate::memory::Held;
-use crate::partition::{PartitionRef, Readers};
+use crate::memory::Reservation;
+use crate::partition::{FetchWaiters, PartitionRef};
 use crate::replica_manager::ReplicaManager;
 
 /// Estimated memory of a share partition and its task, without the ranges.
@@ -60,11 +60,11 @@ pub(super) struct LedPartition {
     status: RefCell<Status>,
     /// The metadata version that the policy was resolved from.
     policy_version: Cell<u64>,
-    memory: RefCell<Held>,
+    memory: RefCell<Reservation>,
     /// Held while a fetch reads, so that concurrent fetches do not read the same batches.
     pub(super) reading: Mutex<SizeEstimate>,
     /// Fetches that wait for records to become available.
-    pub(super) fetches: RefCell<Readers>,
+    pub(super) fetches: RefCell<FetchWaiters>,
     /// Answered after the next write.
     pub(super) unconfirmed: RefCell<Vec<oneshot::Sender<()>>>,
     pub(super) fetched_at: Cell<Duration>,
@@ -79,8 +79,8 @@ impl LedPartition {
         let (id, leader_epoch) = (replica.borrow().id(), replica.borrow().leader_epoch());
         let cluster = share.replicas.node.state();
         let policy = Policy::from(&cluster.group_settings(&group));
-        let mut memory = share.groups.memory.hold(0);
-        memory.keep(BASE_BYTES);
+        let mut memory = share.groups.memory.reserve(0);
+        memory.resize(BASE_BYTES);
         Self {
             id,
             group,
@@ -121,8 +121,8 @@ impl LedPartition {
         if next(&state) < before {
             self.fetches.borrow_mut().wake_all();
         }
-        self.replicas.counts().share.add(std::mem::take(&mut state.outcomes));
-        self.memory.borrow_mut().keep(BASE_BYTES + state.memory_bytes());
+        self.replicas.counters().share.add(std::mem::take(&mut state.outcomes));
+        self.memory.borrow_mut().resize(BASE_BYTES + state.memory_bytes());
         self.changed.notify_one();
         result
     }

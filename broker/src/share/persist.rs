@@ -19,7 +19,7 @@ use super::partition::{LedPartition, Status};
 use super::{coordinator, dead_letters};
 use crate::controller_client::catch_up_with_controller;
 use crate::errors::KafkaCode;
-use crate::tier::Question;
+use crate::tier::RemoteOffsetQuery;
 
 const RETRY_MIN: Duration = Duration::from_millis(20);
 const RETRY_MAX: Duration = Duration::from_millis(500);
@@ -147,7 +147,7 @@ impl StateWriter<'_> {
         let (is_known, last_stable, high_watermark) = {
             let replica = self.partition.replica.borrow();
             let offsets = replica.offsets();
-            (replica.knows_watermark(), offsets.last_stable, offsets.high_watermark)
+            (replica.is_watermark_current(), offsets.last_stable, offsets.high_watermark)
         };
         // The result is stored for good, and the setting may have been changed a moment ago.
         if !catch_up_with_controller(node, &self.share.controller).await {
@@ -177,15 +177,15 @@ impl StateWriter<'_> {
                 };
             let query = TimestampQuery::AtOrAfter(node.now().wall_ms.saturating_sub(age).max(0));
             let (search, tier) = replica.search_timestamp(query);
-            (search, tier.map(|tier| Question { tier, query, start, local_start }), latest)
+            (search, tier.map(|tier| RemoteOffsetQuery { tier, query, start, local_start }), latest)
         };
         if let Some(question) = remote {
-            let found = self.share.tiers.search(self.partition.id, question).await;
-            if let Some(found) = found.map_err(|error| error.code())? {
-                return Ok(found.offset);
+            let result = self.share.tiers.search(self.partition.id, question).await;
+            if let Some(result) = result.map_err(|error| error.code())? {
+                return Ok(result.offset);
             }
         }
-        let found = blocking(&*node.world.tasks, Pool::Read, move || local.run()).await;
-        Ok(found.map_err(|error| error.code())?.map_or(latest, |it| it.offset.min(latest)))
+        let result = blocking(&*node.world.tasks, Pool::Read, move || local.run()).await;
+        Ok(result.map_err(|error| error.code())?.map_or(latest, |it| it.offset.min(latest)))
     }
 }

@@ -14,14 +14,14 @@ use engine::tier::ObjectName;
 use world::bucket::BucketError;
 
 use crate::ids::PartitionId;
-use crate::partition::{FetchWait, Readers};
+use crate::partition::{FetchWait, FetchWaiters};
 
 /// Bytes that are kept.
 const BYTES_MAX: usize = 40 << 20;
 /// So much of that may be there before anybody has asked for it.
-const AHEAD_MAX: usize = BYTES_MAX / 2;
+const PREFETCH_BYTES_MAX: usize = BYTES_MAX / 2;
 /// So long one who asks again is told of a failure.
-const FAILURE_KEPT: Duration = Duration::from_millis(500);
+const FAILURE_TTL: Duration = Duration::from_millis(500);
 
 /// Names a piece.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -35,20 +35,20 @@ pub(super) struct Key {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Part {
     /// What it says, understood.
-    Meaning,
+    Parsed,
     /// So many pieces of the same size lie before it.
     Bytes(u64),
 }
 
-pub(super) type Piece = Arc<dyn Any + Send + Sync>;
+pub(super) type CacheValue = Arc<dyn Any + Send + Sync>;
 
 /// What became of a look.
-pub(super) enum Look {
-    Here(Piece),
+pub(super) enum Lookup {
+    Hit(CacheValue),
     /// It is on its way, or could not be had a moment ago.
     Loading(Arc<Load>),
     /// It is the caller's to load: [`Cache::loaded`] ends it.
-    Missing(Arc<Load>),
+    Miss(Arc<Load>),
 }
 
 /// A piece on its way.
@@ -57,13 +57,13 @@ pub(crate) struct Load(Mutex<State>);
 
 #[derive(Default)]
 struct State {
-    readers: Readers,
-    ended: Option<(Result<(), BucketError>, Duration)>,
+    waiters: FetchWaiters,
+    outcome: Option<(Result<(), BucketError>, Duration)>,
 }
 
 impl fmt::Debug for Load {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Load").field(&self.state().ended).finish()
+        f.debug_tuple("Load").field(&self.state().outcome).finish()
     }
 }
 
@@ -71,14 +71,14 @@ impl Load {
     /// Wakes `wait` when it has ended, at once if it has.
     pub(crate) fn watch(&self, wait: &Arc<FetchWait>) {
         let mut state = self.state();
-        match &state.ended {
+        match &state.outcome {
             Some(_) => wait.wake(),
-            None => state.readers.watch(wait),
+            None => state.waiters.watch(wait),
         }
     }
 
     /// Completes when it has ended.
-    pub(super) async fn ended(&self) {
+    pub(super) async fn wait_until_done(&self) {
         let wait = FetchWait::new(1);
         self.watch(&wait);
         wait.ready().await;
@@ -86,17 +86,17 @@ impl Load {
 
     /// Why it has failed, if it has.
     pub(super) fn failure(&self) -> Option<BucketError> {
-        self.state().ended.as_ref().and_then(|(result, _)| result.as_ref().err().cloned())
+        self.state().outcome.as_ref().and_then(|(result, _)| result.as_ref().err().cloned())
     }
 
-    fn end(&self, result: Result<(), BucketError>, now: Duration) {
+    fn complete(&self, result: Result<(), BucketError>, now: Duration) {
         let mut state = self.state();
-        state.ended = Some((result, now));
-        state.readers.wake_all();
+        state.outcome = Some((result, now));
+        state.waiters.wake_all();
     }
 
-    fn is_over(&self, now: Duration) -> bool {
-        self.state().ended.as_ref().is_some_and(|(_, at)| now >= *at + FAILURE_KEPT)
+    fn is_expired(&self, now: Duration) -> bool {
+        self.state().outcome.as_ref().is_some_and(|(_, at)| now >= *at + FAILURE_TTL)
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -106,149 +106,149 @@ impl Load {
 
 /// What was read lately.
 #[derive(Default)]
-pub(super) struct Cache(Mutex<Kept>);
+pub(super) struct Cache(Mutex<Inner>);
 
 #[derive(Default)]
-struct Kept {
-    pieces: BTreeMap<Key, (Piece, usize, u64)>,
+struct Inner {
+    entries: BTreeMap<Key, (CacheValue, usize, u64)>,
     /// By when they were last needed.
-    order: BTreeMap<u64, Key>,
-    turns: u64,
+    lru: BTreeMap<u64, Key>,
+    access_count: u64,
     bytes: usize,
     loads: BTreeMap<Key, Arc<Load>>,
     /// Loaded before anybody has asked for them, and not asked for since.
-    ahead: BTreeSet<Key>,
+    prefetched: BTreeSet<Key>,
     /// Bytes of the largest batch that was wanted: it has to be here whole.
     batch_bytes: usize,
 }
 
 impl Cache {
     /// Looks for a piece.
-    pub(super) fn look(&self, key: &Key, now: Duration) -> Look {
-        let mut kept = self.kept();
-        kept.ahead.remove(key);
-        if let Some(piece) = kept.touch(key) {
-            return Look::Here(piece);
+    pub(super) fn lookup(&self, key: &Key, now: Duration) -> Lookup {
+        let mut inner = self.lock();
+        inner.prefetched.remove(key);
+        if let Some(value) = inner.touch(key) {
+            return Lookup::Hit(value);
         }
-        kept.loads.retain(|_, load| !load.is_over(now));
-        match kept.loads.get(key) {
-            Some(load) => Look::Loading(Arc::clone(load)),
-            None => Look::Missing(kept.begin(*key)),
+        inner.loads.retain(|_, load| !load.is_expired(now));
+        match inner.loads.get(key) {
+            Some(load) => Lookup::Loading(Arc::clone(load)),
+            None => Lookup::Miss(inner.begin_load(*key)),
         }
     }
 
     /// A piece of `bytes` is about to be asked for: gives the load if nobody is at it, and there is room.
-    pub(super) fn look_ahead(&self, key: &Key, bytes: usize) -> Option<Arc<Load>> {
-        let mut kept = self.kept();
-        let is_known = kept.pieces.contains_key(key) || kept.loads.contains_key(key);
-        if is_known || (kept.ahead.len() + 1).saturating_mul(bytes) > AHEAD_MAX {
+    pub(super) fn begin_prefetch(&self, key: &Key, bytes: usize) -> Option<Arc<Load>> {
+        let mut inner = self.lock();
+        let is_present = inner.entries.contains_key(key) || inner.loads.contains_key(key);
+        if is_present || (inner.prefetched.len() + 1).saturating_mul(bytes) > PREFETCH_BYTES_MAX {
             return None;
         }
-        kept.ahead.insert(*key);
-        Some(kept.begin(*key))
+        inner.prefetched.insert(*key);
+        Some(inner.begin_load(*key))
     }
 
     /// Somebody waits for so many bytes, of which nothing can be read before all are here.
-    pub(super) fn make_room(&self, batch_bytes: usize) {
-        let mut kept = self.kept();
-        kept.batch_bytes = kept.batch_bytes.max(batch_bytes);
+    pub(super) fn reserve_for_batch(&self, batch_bytes: usize) {
+        let mut inner = self.lock();
+        inner.batch_bytes = inner.batch_bytes.max(batch_bytes);
     }
 
     /// Whether a piece is here.
-    pub(super) fn has(&self, key: &Key) -> bool {
-        self.kept().pieces.contains_key(key)
+    pub(super) fn contains(&self, key: &Key) -> bool {
+        self.lock().entries.contains_key(key)
     }
 
     /// A load has ended, with a piece that takes so many bytes.
-    pub(super) fn loaded(
+    pub(super) fn complete_load(
         &self,
         key: Key,
         load: &Load,
-        result: Result<(Piece, usize), BucketError>,
+        result: Result<(CacheValue, usize), BucketError>,
         now: Duration,
     ) {
-        let ended = {
-            let mut kept = self.kept();
+        let completion = {
+            let mut inner = self.lock();
             match result {
-                Ok((piece, bytes)) => {
-                    kept.loads.remove(&key);
-                    kept.insert(key, piece, bytes);
+                Ok((value, bytes)) => {
+                    inner.loads.remove(&key);
+                    inner.insert(key, value, bytes);
                     Ok(())
                 }
                 Err(error) => {
-                    kept.ahead.remove(&key);
+                    inner.prefetched.remove(&key);
                     Err(error)
                 }
             }
         };
-        load.end(ended, now);
+        load.complete(completion, now);
     }
 
     /// Keeps what the caller has just written to the bucket.
-    pub(super) fn keep(&self, key: Key, piece: Piece, bytes: usize) {
-        self.kept().insert(key, piece, bytes);
+    pub(super) fn put(&self, key: Key, value: CacheValue, bytes: usize) {
+        self.lock().insert(key, value, bytes);
     }
 
     /// Something of an object is not as it should be: it is loaded anew.
-    pub(super) fn forget(&self, partition: PartitionId, object: &ObjectName) {
-        let mut kept = self.kept();
-        let (from, to) = (Part::Meaning, Part::Bytes(u64::MAX));
+    pub(super) fn invalidate(&self, partition: PartitionId, object: &ObjectName) {
+        let mut inner = self.lock();
+        let (from, to) = (Part::Parsed, Part::Bytes(u64::MAX));
         let [from, to] = [from, to].map(|part| Key { partition, object: *object, part });
-        let keys: Vec<Key> = kept.pieces.range(from..=to).map(|(key, _)| *key).collect();
-        keys.iter().for_each(|key| kept.remove(key));
+        let keys: Vec<Key> = inner.entries.range(from..=to).map(|(key, _)| *key).collect();
+        keys.iter().for_each(|key| inner.remove(key));
     }
 
     /// Drops everything of deleted topics.
     pub(super) fn forget_topics(&self, topics: &BTreeSet<TopicId>) {
-        let mut kept = self.kept();
-        let keys = kept.pieces.keys().filter(|key| topics.contains(&key.partition.topic));
-        keys.copied().collect::<Vec<_>>().iter().for_each(|key| kept.remove(key));
+        let mut inner = self.lock();
+        let keys = inner.entries.keys().filter(|key| topics.contains(&key.partition.topic));
+        keys.copied().collect::<Vec<_>>().iter().for_each(|key| inner.remove(key));
     }
 
     pub(super) fn bytes(&self) -> usize {
-        self.kept().bytes
+        self.lock().bytes
     }
 
-    fn kept(&self) -> MutexGuard<'_, Kept> {
+    fn lock(&self) -> MutexGuard<'_, Inner> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Kept {
-    fn begin(&mut self, key: Key) -> Arc<Load> {
+impl Inner {
+    fn begin_load(&mut self, key: Key) -> Arc<Load> {
         let load = Arc::<Load>::default();
         self.loads.insert(key, Arc::clone(&load));
         load
     }
 
-    fn touch(&mut self, key: &Key) -> Option<Piece> {
-        let (piece, _, turn) = self.pieces.get_mut(key)?;
-        self.order.remove(turn);
-        self.turns += 1;
-        *turn = self.turns;
-        self.order.insert(self.turns, *key);
-        Some(Arc::clone(piece))
+    fn touch(&mut self, key: &Key) -> Option<CacheValue> {
+        let (value, _, last_access) = self.entries.get_mut(key)?;
+        self.lru.remove(last_access);
+        self.access_count += 1;
+        *last_access = self.access_count;
+        self.lru.insert(self.access_count, *key);
+        Some(Arc::clone(value))
     }
 
-    fn insert(&mut self, key: Key, piece: Piece, bytes: usize) {
+    fn insert(&mut self, key: Key, value: CacheValue, bytes: usize) {
         self.remove(&key);
-        self.turns += 1;
-        self.order.insert(self.turns, key);
-        self.pieces.insert(key, (piece, bytes, self.turns));
+        self.access_count += 1;
+        self.lru.insert(self.access_count, key);
+        self.entries.insert(key, (value, bytes, self.access_count));
         self.bytes += bytes;
-        let bytes_max = BYTES_MAX.max(self.batch_bytes.saturating_add(AHEAD_MAX));
+        let bytes_max = BYTES_MAX.max(self.batch_bytes.saturating_add(PREFETCH_BYTES_MAX));
         // The newest stays, however large: somebody waits for it.
-        while self.bytes > bytes_max && self.order.len() > 1 {
-            let (_, oldest) = self.order.first_key_value().expect("there are several");
+        while self.bytes > bytes_max && self.lru.len() > 1 {
+            let (_, oldest) = self.lru.first_key_value().expect("there are several");
             let oldest = *oldest;
             self.remove(&oldest);
         }
     }
 
     fn remove(&mut self, key: &Key) {
-        if let Some((_, bytes, turn)) = self.pieces.remove(key) {
-            self.order.remove(&turn);
-            self.ahead.remove(key);
+        if let Some((_, bytes, last_access)) = self.entries.remove(key) {
+            self.lru.remove(&last_access);
+            self.prefetched.remove(key);
             self.bytes -= bytes;
         }
     }
@@ -274,31 +274,31 @@ mod tests {
     const MIB: usize = 1 << 20;
 
     fn load(cache: &Cache, number: u64) {
-        let Look::Missing(load) = cache.look(&key(number), NOW) else { panic!("it is not here") };
-        cache.loaded(key(number), &load, Ok((Arc::new(number), MIB)), NOW);
+        let Lookup::Miss(load) = cache.lookup(&key(number), NOW) else { panic!("it is not here") };
+        cache.complete_load(key(number), &load, Ok((Arc::new(number), MIB)), NOW);
     }
 
     fn number(cache: &Cache, number: u64) -> Option<u64> {
-        match cache.look(&key(number), NOW) {
-            Look::Here(piece) => piece.downcast().ok().map(|number| *number),
-            Look::Loading(_) | Look::Missing(_) => None,
+        match cache.lookup(&key(number), NOW) {
+            Lookup::Hit(value) => value.downcast().ok().map(|number| *number),
+            Lookup::Loading(_) | Lookup::Miss(_) => None,
         }
     }
 
     #[test]
-    fn what_was_not_needed_for_longest_goes() {
+    fn least_recently_used_entry_is_evicted() {
         let cache = Cache::default();
         (0..40).for_each(|at| load(&cache, at));
         assert_eq!((cache.bytes(), number(&cache, 0)), (40 * MIB, Some(0)));
         load(&cache, 40);
         assert_eq!((number(&cache, 0), number(&cache, 1)), (Some(0), None));
         assert_eq!(cache.bytes(), 40 * MIB);
-        cache.forget(key(0).partition, &key(0).object);
+        cache.invalidate(key(0).partition, &key(0).object);
         assert_eq!(cache.bytes(), 0);
     }
 
     #[test]
-    fn a_deleted_topic_leaves_nothing() {
+    fn deleted_topic_is_evicted() {
         let cache = Cache::default();
         (0..3).for_each(|at| load(&cache, at));
         cache.forget_topics(&[wire::Uuid([2; 16])].into());
@@ -308,58 +308,62 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_that_is_larger_than_all_that_is_kept_can_be_read() {
+    fn batch_larger_than_the_capacity_can_be_read() {
         let cache = Cache::default();
-        cache.make_room(100 * MIB);
+        cache.reserve_for_batch(100 * MIB);
         (0..100).for_each(|at| load(&cache, at));
         assert!((0..100).all(|at| number(&cache, at) == Some(at)));
     }
 
     #[test]
-    fn each_piece_is_loaded_once_and_all_who_wait_are_woken() {
+    fn entry_is_loaded_once_and_all_waiters_are_woken() {
         let cache = Cache::default();
-        let Look::Missing(load) = cache.look(&key(1), NOW) else { panic!("it is not here") };
-        let Look::Loading(same) = cache.look(&key(1), NOW) else { panic!("somebody loads it") };
-        assert!(Arc::ptr_eq(&load, &same) && cache.look_ahead(&key(1), MIB).is_none());
-        let mut ended = Box::pin(same.ended());
+        let Lookup::Miss(load) = cache.lookup(&key(1), NOW) else { panic!("it is not here") };
+        let Lookup::Loading(shared_load) = cache.lookup(&key(1), NOW) else {
+            panic!("somebody loads it")
+        };
+        assert!(Arc::ptr_eq(&load, &shared_load) && cache.begin_prefetch(&key(1), MIB).is_none());
+        let mut completion = Box::pin(shared_load.wait_until_done());
         let mut cx = std::task::Context::from_waker(std::task::Waker::noop());
-        assert!(ended.as_mut().poll(&mut cx).is_pending());
-        cache.loaded(key(1), &load, Ok((Arc::new(1u64), MIB)), NOW);
-        assert!(ended.as_mut().poll(&mut cx).is_ready());
+        assert!(completion.as_mut().poll(&mut cx).is_pending());
+        cache.complete_load(key(1), &load, Ok((Arc::new(1u64), MIB)), NOW);
+        assert!(completion.as_mut().poll(&mut cx).is_ready());
         assert_eq!(number(&cache, 1), Some(1));
     }
 
     #[test]
-    fn a_failure_is_told_for_a_moment_and_then_it_is_tried_again() {
+    fn failure_is_cached_briefly_and_then_retried() {
         let cache = Cache::default();
-        let Look::Missing(load) = cache.look(&key(1), NOW) else { panic!("it is not here") };
-        cache.loaded(key(1), &load, Err(BucketError::Unavailable("cut".to_owned())), NOW);
-        let Look::Loading(same) = cache.look(&key(1), NOW) else { panic!("it has just failed") };
-        assert!(same.failure().is_some());
-        assert!(matches!(cache.look(&key(1), NOW + FAILURE_KEPT), Look::Missing(_)));
+        let Lookup::Miss(load) = cache.lookup(&key(1), NOW) else { panic!("it is not here") };
+        cache.complete_load(key(1), &load, Err(BucketError::Unavailable("cut".to_owned())), NOW);
+        let Lookup::Loading(shared_load) = cache.lookup(&key(1), NOW) else {
+            panic!("it has just failed")
+        };
+        assert!(shared_load.failure().is_some());
+        assert!(matches!(cache.lookup(&key(1), NOW + FAILURE_TTL), Lookup::Miss(_)));
     }
 
     #[test]
-    fn no_more_is_read_ahead_than_there_is_room_for() {
+    fn prefetch_is_limited_by_its_budget() {
         let cache = Cache::default();
-        let begun = (0..100).filter(|at| cache.look_ahead(&key(*at), MIB).is_some()).count();
-        assert_eq!(begun, 20);
+        let started = (0..100).filter(|at| cache.begin_prefetch(&key(*at), MIB).is_some()).count();
+        assert_eq!(started, 20);
         // One was asked for meanwhile.
-        assert!(matches!(cache.look(&key(0), NOW), Look::Loading(_)));
-        assert!(cache.look_ahead(&key(100), MIB).is_some());
-        assert!(cache.look_ahead(&key(101), MIB).is_none());
+        assert!(matches!(cache.lookup(&key(0), NOW), Lookup::Loading(_)));
+        assert!(cache.begin_prefetch(&key(100), MIB).is_some());
+        assert!(cache.begin_prefetch(&key(101), MIB).is_none());
     }
 
     #[test]
-    fn what_is_forgotten_makes_room_for_others_to_be_read_ahead() {
+    fn invalidation_frees_the_prefetch_budget() {
         let cache = Cache::default();
         for _ in 0..2 {
-            let begun = (0..20).map(|at| (key(at), cache.look_ahead(&key(at), MIB)));
-            for (key, load) in begun.collect::<Vec<_>>() {
+            let started = (0..20).map(|at| (key(at), cache.begin_prefetch(&key(at), MIB)));
+            for (key, load) in started.collect::<Vec<_>>() {
                 let load = load.expect("there is room");
-                cache.loaded(key, &load, Ok((Arc::new(0u64), MIB)), NOW);
+                cache.complete_load(key, &load, Ok((Arc::new(0u64), MIB)), NOW);
             }
-            cache.forget(key(0).partition, &key(0).object);
+            cache.invalidate(key(0).partition, &key(0).object);
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use engine::tier::Tier;
+use engine::tier::ManifestPointer;
 use wire::{CommitTierRequest, ErrorCode, Uuid};
 
 use crate::controller_client::ControllerChannel;
@@ -10,21 +10,21 @@ use crate::ids::PartitionId;
 use crate::replica_manager::ReplicaManager;
 
 /// How long the controller may take to answer.
-const TIMEOUT: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long it is asked until it says yes or no: an election takes less.
-const PATIENCE: Duration = Duration::from_secs(20);
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(20);
 /// Pause between.
-const PAUSE: Duration = Duration::from_millis(100);
+const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 
 /// Why a pointer was not changed.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Uncommitted {
+pub(super) enum ManifestCommitError {
     /// The controller says no: somebody else leads, or has changed it.
-    #[error("the controller rejected the manifest commit: {why} ({})", code.name())]
-    Refused { code: ErrorCode, why: String },
+    #[error("the controller rejected the manifest commit: {reason} ({})", code.name())]
+    Rejected { code: ErrorCode, reason: String },
     /// It may be changed yet. What the metadata say counts.
     #[error("no response from the controller; the manifest may or may not be committed")]
-    Doubtful,
+    OutcomeUnknown,
 }
 
 /// Has the pointer changed, and waits until the partitions of this broker obey it.
@@ -32,42 +32,42 @@ pub(super) async fn commit(
     replicas: &ReplicaManager,
     channel: &ControllerChannel,
     id: PartitionId,
-    tier: &Tier,
-) -> Result<(), Uncommitted> {
+    tier: &ManifestPointer,
+) -> Result<(), ManifestCommitError> {
     let clock = &replicas.node.world.clock;
-    let deadline = clock.tick() + PATIENCE;
+    let deadline = clock.tick() + COMMIT_TIMEOUT;
     loop {
-        match channel.ask(request(replicas, id, tier), TIMEOUT).await {
-            Ok(answer) => match ErrorCode::from_number(answer.error_code) {
+        match channel.send(request(replicas, id, tier), REQUEST_TIMEOUT).await {
+            Ok(response) => match ErrorCode::from_number(response.error_code) {
                 Some(ErrorCode::None) => break,
                 // Another one is about to be elected, or was.
                 Some(ErrorCode::NotController | ErrorCode::KafkaStorageError) => {}
                 code => {
                     let code = code.unwrap_or(ErrorCode::UnknownServerError);
-                    let why = answer.error_message.as_deref().unwrap_or_default().to_owned();
-                    return Err(Uncommitted::Refused { code, why });
+                    let reason = response.error_message.as_deref().unwrap_or_default().to_owned();
+                    return Err(ManifestCommitError::Rejected { code, reason });
                 }
             },
             Err(error) => tracing::debug!(%error, "manifest commit failed; retrying"),
         }
         if clock.tick() >= deadline {
-            return Err(Uncommitted::Doubtful);
+            return Err(ManifestCommitError::OutcomeUnknown);
         }
-        clock.sleep(PAUSE).await;
+        clock.sleep(RETRY_BACKOFF).await;
     }
     let mut states = replicas.node.states();
-    let known = async {
+    let applied = async {
         loop {
             let version = {
                 let state = states.borrow_and_update();
                 let topic = state.image.topic_by_id(id.topic);
-                let known = topic.map(|topic| topic.tiers.get(&id.index));
-                let is_known =
-                    known.is_none_or(|it| it.is_some_and(|it| it.generation >= tier.generation));
-                is_known.then_some(state.version)
+                let applied = topic.map(|topic| topic.manifest_pointers.get(&id.index));
+                let is_committed =
+                    applied.is_none_or(|it| it.is_some_and(|it| it.generation >= tier.generation));
+                is_committed.then_some(state.version)
             };
             if let Some(version) = version {
-                return replicas.node.applied.reached(version).await;
+                return replicas.node.applied.wait_for(version).await;
             }
             if states.changed().await.is_err() {
                 return;
@@ -76,13 +76,17 @@ pub(super) async fn commit(
     };
     tokio::select! {
         biased;
-        () = known => {}
+        () = applied => {}
         () = clock.sleep_until(deadline) => {}
     }
     Ok(())
 }
 
-fn request(replicas: &ReplicaManager, id: PartitionId, tier: &Tier) -> CommitTierRequest {
+fn request(
+    replicas: &ReplicaManager,
+    id: PartitionId,
+    tier: &ManifestPointer,
+) -> CommitTierRequest {
     CommitTierRequest {
         broker_id: replicas.node.id.0,
         broker_epoch: replicas.membership.epoch(),
@@ -92,7 +96,7 @@ fn request(replicas: &ReplicaManager, id: PartitionId, tier: &Tier) -> CommitTie
         generation: tier.generation,
         start_offset: tier.start,
         end_offset: tier.end,
-        cleaned_offset: tier.cleaned,
+        cleaned_offset: tier.cleaned_offset,
         manifest_id: Uuid(tier.manifest.0.to_be_bytes()),
         manifest_crc: i64::from(tier.crc),
         ..Default::default()

@@ -9,154 +9,178 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use engine::Offset;
-use engine::log::compact::Compaction;
-use engine::tier::{Entry, Manifest, ObjectKind, ObjectName, Stored};
-use storage::{BucketPass, BucketSegment, CompactError};
+use engine::log::compact::CompactionPlan;
+use engine::tier::{Manifest, ManifestEntry, ObjectKind, ObjectName, RemoteSegment};
+use storage::{CompactError, RemoteCompaction, RemoteSegmentReader};
 use tokio::sync::OwnedSemaphorePermit;
 use world::bucket::BucketError;
 use world::tasks::{Pool, blocking};
 
-use super::draft::{Draft, Undone};
-use super::read::Unread;
-use super::{Tiers, key};
+use super::manifest_draft::{ManifestDraft, RemoteTaskError};
+use super::read::RemoteReadError;
+use super::{TieredStorage, key};
 
 /// A pass that is under way.
-pub(super) struct Pass {
+pub(super) struct CompactionPass {
     /// Elsewhere while it works.
-    job: Option<BucketPass>,
-    is_learning: bool,
+    job: Option<RemoteCompaction>,
+    is_scanning_keys: bool,
     /// What is next begins here, or ends behind it.
-    next: Offset,
+    next_offset: Offset,
     /// It goes by a manifest that does not count yet.
-    pub(super) is_ahead: bool,
+    pub(super) has_uncommitted: bool,
     /// Keys take memory: there is one pass at a time.
-    _turn: OwnedSemaphorePermit,
+    _permit: OwnedSemaphorePermit,
 }
 
-impl Pass {
-    pub(super) fn new(job: BucketPass, turn: OwnedSemaphorePermit, is_ahead: bool) -> Self {
-        let Compaction { from: next, keeps_all, .. } = job.plan();
-        Self { next, job: Some(job), is_learning: !keeps_all, is_ahead, _turn: turn }
+impl CompactionPass {
+    pub(super) fn new(
+        job: RemoteCompaction,
+        permit: OwnedSemaphorePermit,
+        has_uncommitted: bool,
+    ) -> Self {
+        let CompactionPlan { from: next_offset, merge_only: keeps_all, .. } = job.plan();
+        Self {
+            next_offset,
+            job: Some(job),
+            is_scanning_keys: !keeps_all,
+            has_uncommitted,
+            _permit: permit,
+        }
     }
 
     /// The keys are known, or as many as there is room for: from now on segments are written anew, from the first on.
-    fn begin_to_write(&mut self) {
-        (self.is_learning, self.next) = (false, 0);
+    fn start_rewrite(&mut self) {
+        (self.is_scanning_keys, self.next_offset) = (false, 0);
     }
 
     /// What it is about.
-    pub(super) fn plan(&self) -> Compaction {
+    pub(super) fn plan(&self) -> CompactionPlan {
         self.job.as_ref().expect("it is here between two steps").plan()
     }
 
     /// Has the job do something that blocks.
     async fn run<T: Send + 'static>(
         &mut self,
-        tiers: &Tiers,
-        work: impl FnOnce(&mut BucketPass) -> T + Send + 'static,
+        tiers: &TieredStorage,
+        work: impl FnOnce(&mut RemoteCompaction) -> T + Send + 'static,
     ) -> T {
         let mut job = self.job.take().expect("it does one thing at a time");
         let work = move || {
-            let done = work(&mut job);
-            (job, done)
+            let result = work(&mut job);
+            (job, result)
         };
-        let (job, done) = blocking(&*tiers.tasks, Pool::Clean, work).await;
+        let (job, result) = blocking(&*tiers.tasks, Pool::Clean, work).await;
         self.job = Some(job);
-        done
+        result
     }
 }
 
-impl Draft<'_> {
+impl ManifestDraft<'_> {
     /// What a pass would be about, if it is worth it.
-    pub(super) async fn compaction(&mut self) -> Result<Option<Compaction>, Undone> {
-        if !self.facts.config.compact {
-            return Ok(self.manifest.merger(&self.facts.config));
+    pub(super) async fn plan_compaction(
+        &mut self,
+    ) -> Result<Option<CompactionPlan>, RemoteTaskError> {
+        if !self.log_state.config.compact {
+            return Ok(self.manifest.plan_merge(&self.log_state.config));
         }
         while let Some(chunk) = self.manifest.last_chunk() {
-            let object = self.tiers.requests.get(key(self.facts.id, &chunk.name())).await?;
-            self.manifest.open_last(&object.bytes, self.tiers.clock.wall_ms())?;
+            let object = self.tiers.requests.get(key(self.log_state.id, &chunk.name())).await?;
+            self.manifest.expand_last_chunk(&object.bytes, self.tiers.clock.wall_ms())?;
             self.has_changed = true;
         }
-        Ok(self.manifest.compaction(&self.facts.config, self.tiers.clock.wall_ms()))
+        Ok(self.manifest.plan_compaction(&self.log_state.config, self.tiers.clock.wall_ms()))
     }
 
     /// The next step of a pass. Says how many bytes it has moved; nothing if it is over.
-    pub(super) async fn compact(&mut self, pass: &mut Pass) -> Result<Option<u64>, Undone> {
-        let group = self.next_step(pass);
+    pub(super) async fn compact(
+        &mut self,
+        pass: &mut CompactionPass,
+    ) -> Result<Option<u64>, RemoteTaskError> {
+        let group = self.next_group(pass);
         if group.is_empty() {
-            self.manifest.clean_to(pass.plan().to);
+            self.manifest.advance_cleaned_offset(pass.plan().to);
             self.has_changed = true;
             return Ok(None);
         }
-        let done = self.step(pass, &group).await;
+        let result = self.step(pass, &group).await;
         let bases = group.into_iter().map(|it| it.base);
-        pass.run(self.tiers, move |job| job.clear(bases)).await;
-        done.map(Some)
+        pass.run(self.tiers, move |job| job.remove_temp_files(bases)).await;
+        result.map(Some)
     }
 
     /// One segment whose keys are not known yet, or a group that becomes one; nothing at the end.
-    fn next_step(&self, pass: &mut Pass) -> Vec<Stored> {
+    fn next_group(&self, pass: &mut CompactionPass) -> Vec<RemoteSegment> {
         let to = pass.plan().to;
-        if pass.is_learning {
-            match self.manifest.find_time(i64::MIN, pass.next) {
-                Some(Entry::Segment(next)) if next.base < to => return vec![*next],
-                _ => pass.begin_to_write(),
+        if pass.is_scanning_keys {
+            match self.manifest.find_by_timestamp(i64::MIN, pass.next_offset) {
+                Some(ManifestEntry::Segment(segment)) if segment.base < to => {
+                    return vec![*segment];
+                }
+                _ => pass.start_rewrite(),
             }
         }
-        self.manifest.next_group(pass.next, to, &self.facts.config)
+        self.manifest.next_group(pass.next_offset, to, &self.log_state.config)
     }
 
-    async fn step(&mut self, pass: &mut Pass, group: &[Stored]) -> Result<u64, Undone> {
+    async fn step(
+        &mut self,
+        pass: &mut CompactionPass,
+        group: &[RemoteSegment],
+    ) -> Result<u64, RemoteTaskError> {
         let (mut segments, manifest) =
             (Vec::with_capacity(group.len()), Arc::new(self.manifest.clone()));
-        for stored in group {
-            match self.bring(pass, *stored, &manifest).await {
+        for meta in group {
+            match self.download(pass, *meta, &manifest).await {
                 // Nothing has changed by that: the next step is the same.
                 Err(
-                    Undone::Bucket(BucketError::Unavailable(_))
-                    | Undone::Unread(Unread::Bucket(BucketError::Unavailable(_))),
+                    RemoteTaskError::Bucket(BucketError::Unavailable(_))
+                    | RemoteTaskError::RemoteRead(RemoteReadError::Bucket(BucketError::Unavailable(
+                        _,
+                    ))),
                 ) => return Ok(0),
-                brought => segments.push(brought?),
+                downloaded => segments.push(downloaded?),
             }
         }
-        let had: u64 = group.iter().map(|it| it.log_bytes).sum();
-        if pass.is_learning {
+        let bytes_read: u64 = group.iter().map(|it| it.log_bytes).sum();
+        if pass.is_scanning_keys {
             let [segment] = &segments[..] else { panic!("keys are learned one by one") };
-            let (segment, end) = (Arc::clone(segment), segment.stored().end);
-            let has_room = pass.run(self.tiers, move |job| job.learn(&segment)).await?;
-            pass.next = end;
-            if !has_room {
-                pass.begin_to_write();
+            let (segment, end) = (Arc::clone(segment), segment.metadata().end);
+            let has_capacity = pass.run(self.tiers, move |job| job.add_keys(&segment)).await?;
+            pass.next_offset = end;
+            if !has_capacity {
+                pass.start_rewrite();
             }
-            return Ok(had);
+            return Ok(bytes_read);
         }
         let epochs = self.manifest.epochs().clone();
-        let copy = pass.run(self.tiers, move |job| job.write(&segments, &epochs)).await?;
-        let (base, epoch, id) = (copy.base(), self.facts.epoch, self.tiers.new_id());
+        let upload = pass.run(self.tiers, move |job| job.rewrite_group(&segments, &epochs)).await?;
+        let (base, epoch, id) = (upload.base(), self.log_state.epoch, self.tiers.new_id());
         let name = ObjectName { base, epoch, id, kind: ObjectKind::Segment };
-        self.made.push(name);
-        let copy = self.tiers.upload(key(self.facts.id, &name), copy).await?;
-        let left = copy.map_err(CompactError::Read)?.stored(epoch, id);
-        self.tiers.confirm_upload(self.facts.id, &left).await?;
-        self.manifest.replace(left, self.tiers.clock.wall_ms());
-        (pass.next, pass.is_ahead) = (left.end, true);
+        self.written_objects.push(name);
+        let upload = self.tiers.upload(key(self.log_state.id, &name), upload).await?;
+        let compacted = upload.map_err(CompactError::Read)?.manifest_entry(epoch, id);
+        self.tiers.confirm_upload(self.log_state.id, &compacted).await?;
+        self.manifest.replace(compacted, self.tiers.clock.wall_ms());
+        (pass.next_offset, pass.has_uncommitted) = (compacted.end, true);
         self.has_changed = true;
-        Ok(had + left.log_bytes)
+        Ok(bytes_read + compacted.log_bytes)
     }
 
     /// Has a segment on this disk, whole as it was written.
-    async fn bring(
+    async fn download(
         &self,
-        pass: &mut Pass,
-        stored: Stored,
+        pass: &mut CompactionPass,
+        meta: RemoteSegment,
         manifest: &Arc<Manifest>,
-    ) -> Result<Arc<BucketSegment>, Undone> {
-        let (tiers, id, manifest) = (self.tiers, self.facts.id, Arc::clone(manifest));
-        let notes = tiers.settle(move |tiers| tiers.segment(id, &manifest, &stored)).await?;
-        let take = async |part: Bytes, at: u64| -> Result<(), Undone> {
-            Ok(pass.run(tiers, move |job| job.take(&stored, &part, at)).await?)
+    ) -> Result<Arc<RemoteSegmentReader>, RemoteTaskError> {
+        let (tiers, id, manifest) = (self.tiers, self.log_state.id, Arc::clone(manifest));
+        let segment =
+            tiers.retry_until_loaded(move |tiers| tiers.segment(id, &manifest, &meta)).await?;
+        let store_part = async |part: Bytes, at: u64| -> Result<(), RemoteTaskError> {
+            Ok(pass.run(tiers, move |job| job.write_download(&meta, &part, at)).await?)
         };
-        tiers.read_whole(id, &stored, take).await?;
-        Ok(notes)
+        tiers.read_verified(id, &meta, store_part).await?;
+        Ok(segment)
     }
 }

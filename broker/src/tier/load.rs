@@ -12,45 +12,45 @@ use engine::tier::{DecodeTierError, ObjectName};
 use world::bucket::BucketError;
 use world::tasks::{Pool, blocking};
 
-use super::Tiers;
-use super::cache::{Key, Load, Look, Part};
-use super::read::Unread;
+use super::TieredStorage;
+use super::cache::{Key, Load, Lookup, Part};
+use super::read::RemoteReadError;
 
 /// What a piece takes beside its content, about: a quiet topic has thousands that are hardly larger.
-const PIECE_BYTES: usize = 1024;
+const ENTRY_OVERHEAD_BYTES: usize = 1024;
 /// Objects that are remembered as missing; more are not told.
-const MISSED_MAX: usize = 1000;
+const REPORTED_MISSING_MAX: usize = 1000;
 
 /// What it means that an object says nothing: a newer build may have written it, else it is damaged.
-pub(super) fn unreadable(name: &ObjectName, error: &DecodeTierError) -> BucketError {
-    let why = format!("{name}: {error}");
+pub(super) fn decode_error(name: &ObjectName, error: &DecodeTierError) -> BucketError {
+    let reason = format!("{name}: {error}");
     match error {
-        DecodeTierError::Version(_) => BucketError::Refused(why),
-        _ => BucketError::NotFound(why),
+        DecodeTierError::Version(_) => BucketError::Refused(reason),
+        _ => BucketError::NotFound(reason),
     }
 }
 
-impl Tiers {
+impl TieredStorage {
     /// What `read` makes of an object, or of a range of it.
-    pub(super) fn piece<T: Any + Send + Sync>(
+    pub(super) fn get_or_load<T: Any + Send + Sync>(
         self: &Arc<Self>,
         key: Key,
         range: Option<Range<u64>>,
-        read: impl FnOnce(Bytes) -> Result<T, BucketError> + Send + 'static,
-    ) -> Result<Arc<T>, Unread> {
-        let load = match self.cache.look(&key, self.clock.tick()) {
-            Look::Here(piece) => {
-                return Ok(piece.downcast().expect("all pieces of a key are of one type"));
+        decode: impl FnOnce(Bytes) -> Result<T, BucketError> + Send + 'static,
+    ) -> Result<Arc<T>, RemoteReadError> {
+        let load = match self.cache.lookup(&key, self.clock.tick()) {
+            Lookup::Hit(value) => {
+                return Ok(value.downcast().expect("all pieces of a key are of one type"));
             }
-            Look::Loading(load) => load,
-            Look::Missing(load) => {
-                self.load(key, range, read, &load);
+            Lookup::Loading(load) => load,
+            Lookup::Miss(load) => {
+                self.load(key, range, decode, &load);
                 load
             }
         };
         match load.failure() {
-            Some(error) => Err(Unread::Bucket(error)),
-            None => Err(Unread::Loading(load)),
+            Some(error) => Err(RemoteReadError::Bucket(error)),
+            None => Err(RemoteReadError::Loading(load)),
         }
     }
 
@@ -58,71 +58,76 @@ impl Tiers {
         self: &Arc<Self>,
         key: Key,
         range: Option<Range<u64>>,
-        read: impl FnOnce(Bytes) -> Result<T, BucketError> + Send + 'static,
+        decode: impl FnOnce(Bytes) -> Result<T, BucketError> + Send + 'static,
         load: &Arc<Load>,
     ) {
-        let (tiers, its) = (Arc::clone(self), Arc::clone(load));
-        let begun = self.requests.begin(Box::new(move || {
+        let (tiers, shared_load) = (Arc::clone(self), Arc::clone(load));
+        let spawned = self.requests.spawn(Box::new(move || {
             Box::pin(async move {
-                let loaded = tiers.get(&key, range).await.and_then(|bytes| {
-                    let len = bytes.len() + PIECE_BYTES;
-                    let piece: Arc<dyn Any + Send + Sync> = Arc::new(read(bytes)?);
-                    Ok((piece, len))
+                let loaded = tiers.fetch_bytes(&key, range).await.and_then(|bytes| {
+                    let len = bytes.len() + ENTRY_OVERHEAD_BYTES;
+                    let value: Arc<dyn Any + Send + Sync> = Arc::new(decode(bytes)?);
+                    Ok((value, len))
                 });
-                tiers.cache.loaded(key, &its, loaded, tiers.clock.tick());
+                tiers.cache.complete_load(key, &shared_load, loaded, tiers.clock.tick());
             })
         }));
-        if let Err(error) = begun {
-            self.cache.loaded(key, load, Err(error), self.clock.tick());
+        if let Err(error) = spawned {
+            self.cache.complete_load(key, load, Err(error), self.clock.tick());
         }
     }
 
-    async fn get(&self, key: &Key, range: Option<Range<u64>>) -> Result<Bytes, BucketError> {
+    async fn fetch_bytes(
+        &self,
+        key: &Key,
+        range: Option<Range<u64>>,
+    ) -> Result<Bytes, BucketError> {
         // Of many who want something, the first ones get it soon.
-        let mut turn = self.loads.acquire().await;
-        let (its, cache) = (*key, Arc::clone(&self.disk_cache));
+        let mut permit = self.load_permits.acquire().await;
+        let (cache_key, cache) = (*key, Arc::clone(&self.disk_cache));
         let is_part = matches!(key.part, Part::Bytes(_));
         if is_part
-            && let Some(part) = blocking(&*self.tasks, Pool::Read, move || cache.get(&its)).await
+            && let Some(part) =
+                blocking(&*self.tasks, Pool::Read, move || cache.get(&cache_key)).await
         {
-            self.figures.loaded_from_disk.one();
+            self.metrics.loaded_from_disk.inc();
             return Ok(part);
         }
         let name = super::key(key.partition, &key.object);
         let bytes = match range {
             Some(range) => {
-                let (wanted, end) = (range.end - range.start, range.end);
+                let (expected_len, end) = (range.end - range.start, range.end);
                 if is_part {
                     // Manifests do not wait behind records.
-                    drop(turn);
-                    self.rates.fetch.admit(&*self.clock, wanted).await;
-                    turn = self.loads.acquire().await;
+                    drop(permit);
+                    self.rates.fetch.acquire(&*self.clock, expected_len).await;
+                    permit = self.load_permits.acquire().await;
                 }
-                let part = self.requests.get_soon(name.clone(), range).await?;
-                if part.len() as u64 != wanted {
+                let part = self.requests.get_range_hedged(name.clone(), range).await?;
+                if part.len() as u64 != expected_len {
                     return Err(BucketError::NotFound(format!("{name} ends before {end}")));
                 }
                 part
             }
             None => self.requests.get(name).await?.bytes,
         };
-        drop(turn);
-        self.figures.loaded_from_bucket.one();
-        self.figures.read.add(bytes.len() as u64);
+        drop(permit);
+        self.metrics.loaded_from_bucket.inc();
+        self.metrics.read_bytes.add(bytes.len() as u64);
         if is_part {
             let (cache, part) = (Arc::clone(&self.disk_cache), bytes.clone());
-            self.tasks.run(Pool::Files, Box::new(move || cache.put(its, &part)));
+            self.tasks.run(Pool::Files, Box::new(move || cache.put(cache_key, &part)));
         }
         Ok(bytes)
     }
 
     /// Tells of an object that somebody wanted to read and that is not there as it was written: once, for readers try
     /// again and again.
-    pub(crate) fn missed(&self, error: &Unread) {
-        let Unread::Bucket(BucketError::NotFound(object)) = error else { return };
-        let mut missed = self.missed.lock().unwrap_or_else(PoisonError::into_inner);
-        if missed.len() < MISSED_MAX && missed.insert(object.clone()) {
-            self.figures.damaged.one();
+    pub(crate) fn report_missing(&self, error: &RemoteReadError) {
+        let RemoteReadError::Bucket(BucketError::NotFound(object)) = error else { return };
+        let mut reported = self.reported_missing.lock().unwrap_or_else(PoisonError::into_inner);
+        if reported.len() < REPORTED_MISSING_MAX && reported.insert(object.clone()) {
+            self.metrics.damaged_objects.inc();
             tracing::error!(
                 object,
                 "cannot read records: an object in the bucket is missing or damaged; hint: \
@@ -143,10 +148,10 @@ mod tests {
     use crate::ids::PartitionId;
 
     #[test]
-    fn an_object_that_was_cut_is_as_good_as_none_and_told_once() {
+    fn truncated_object_is_treated_as_missing_and_reported_once() {
         let simulation = Simulation::new(SimulationOptions::new(1));
         simulation.run(async {
-            let (tiers, bucket) = Tiers::simulated(&simulation);
+            let (tiers, bucket) = TieredStorage::simulated(&simulation);
 
             let partition = PartitionId { topic: wire::Uuid([1; 16]), index: 0 };
             let (kind, id) = (ObjectKind::Segment, ObjectId(1));
@@ -154,15 +159,16 @@ mod tests {
             let key = Key { partition, object, part: Part::Bytes(0) };
             let name = super::super::key(partition, &object);
             bucket.put(&name, Bytes::from_static(b"half"), Condition::None).await.unwrap();
-            assert_eq!(tiers.get(&key, Some(0..4)).await, Ok(Bytes::from_static(b"half")));
+            assert_eq!(tiers.fetch_bytes(&key, Some(0..4)).await, Ok(Bytes::from_static(b"half")));
             let other = Key { part: Part::Bytes(1), ..key };
-            let error = Unread::Bucket(tiers.get(&other, Some(0..8)).await.unwrap_err());
+            let error =
+                RemoteReadError::Bucket(tiers.fetch_bytes(&other, Some(0..8)).await.unwrap_err());
             assert_eq!(
                 error.to_string(),
                 format!("remote segment read failed: no object: {name} ends before 8")
             );
-            (0..3).for_each(|_| tiers.missed(&error));
-            assert_eq!(tiers.figures.damaged.get(), 1);
+            (0..3).for_each(|_| tiers.report_missing(&error));
+            assert_eq!(tiers.metrics.damaged_objects.get(), 1);
         });
     }
 }

@@ -38,25 +38,25 @@
 //! `engine::tier` and `engine::metadata`; the rules are told in `docs/internals/tiering.md`. How objects get to S3 is
 //! the business of whoever implements [`world::Bucket`].
 
-mod behind;
 mod cache;
-mod collect;
 mod commit;
 mod compact;
-mod diary;
+mod deleted_topics;
 mod disk_cache;
-mod draft;
 mod load;
+mod manifest_draft;
+mod manifest_recovery;
+mod metadata_snapshot;
+mod orphans;
 mod owner;
 mod read;
 mod remote_log_manager;
 mod repair;
 mod requests;
-mod rescue;
+mod reset;
 mod restore;
 mod scrub;
-mod state;
-mod sweep;
+mod task_state;
 mod upload;
 mod verify;
 
@@ -71,79 +71,79 @@ use engine::tier::{ObjectId, ObjectName, partition_prefix};
 use storage::LogDir;
 use tokio::sync::Semaphore;
 use world::clock::Clock;
-use world::{Bucket, Dice, Tasks, World};
+use world::{Bucket, Rng, Tasks, World};
 
-pub(crate) use behind::begin_behind;
 pub(crate) use cache::Load;
-pub(crate) use collect::collect;
-pub(crate) use owner::begin_life;
-pub(crate) use read::{Found, Question, Unread};
-pub(crate) use remote_log_manager::{RemoteLogManager, sweep_soon, tend};
-pub(crate) use requests::{Asked, Carrier};
-pub(crate) use restore::{former_cluster_id, mirror, restore};
+pub(crate) use deleted_topics::collect_deleted_topics;
+pub(crate) use metadata_snapshot::upload_metadata_snapshots;
+pub(crate) use owner::start_first_incarnation;
+pub(crate) use read::{RemoteOffsetQuery, RemoteReadError, RemoteRecords};
+pub(crate) use remote_log_manager::{RemoteLogManager, request_orphan_cleanup, run_remote_tasks};
+pub(crate) use requests::{RequestExecutor, RequestStats};
+pub(crate) use reset::reset_to_remote_end;
+pub(crate) use restore::{cluster_id_to_restore, restore, run_read_only_copy};
 pub(crate) use scrub::scrub;
-pub(crate) use state::keep_state;
-pub(crate) use verify::Verified;
+pub(crate) use verify::VerifyResult;
 
 use self::cache::Cache;
 use self::disk_cache::DiskCache;
 pub(crate) use self::requests::pacing::pace;
 use self::requests::rates::Rates;
-use self::requests::{Requests, Right};
+use self::requests::{BucketClient, BucketOperation};
 use crate::ids::PartitionId;
 use crate::metrics::Counter;
 
 /// So many pieces are loaded at once, of two megabytes at most.
-const LOADS_AT_ONCE: usize = 8;
+const MAX_CONCURRENT_LOADS: usize = 8;
 
 /// The bucket, as all threads of a broker see it.
-pub(crate) struct Tiers {
-    requests: Requests,
+pub(crate) struct TieredStorage {
+    requests: BucketClient,
     rates: Rates,
     cache: Cache,
     disk_cache: Arc<DiskCache>,
     log_dir: LogDir,
     clock: Arc<dyn Clock>,
     tasks: Arc<dyn Tasks>,
-    dice: Arc<dyn Dice>,
+    rng: Arc<dyn Rng>,
     /// So long an object stays that nothing names any more: longer than a read takes, than metadata need to get
     /// anywhere, and than a change of them may be in doubt.
     grace: Duration,
     /// Room for segments that are on their way there: one permit for each MiB.
-    room: Semaphore,
+    transfer_permits: Semaphore,
     /// Whose turn it is to compact what is there.
-    passes: Arc<Semaphore>,
+    compaction_permit: Arc<Semaphore>,
     repairs: repair::Repairs,
     /// Whether each uploaded segment is read back.
     verifies_uploads: bool,
     /// Whose turn it is to load something from there.
-    loads: Semaphore,
+    load_permits: Semaphore,
     /// Why nothing is written there or removed: somebody else does that, or this cluster has yet to begin with what
     /// is there.
-    fence: Mutex<Option<String>>,
+    fence_reason: Mutex<Option<String>>,
     /// Objects that were wanted and not there as they were written.
-    missed: Mutex<BTreeSet<String>>,
+    reported_missing: Mutex<BTreeSet<String>>,
     /// When the next object is made, at the earliest: as its id has it.
-    next_ms: AtomicI64,
-    pub(crate) figures: Figures,
+    next_id_ms: AtomicI64,
+    pub(crate) metrics: TierMetrics,
 }
 
 /// What is counted, since the start.
 #[derive(Default)]
-pub(crate) struct Figures {
+pub(crate) struct TierMetrics {
     /// Bytes that were copied.
-    pub(crate) copied: Counter,
+    pub(crate) uploaded_bytes: Counter,
     /// Bytes that were read.
-    pub(crate) read: Counter,
+    pub(crate) read_bytes: Counter,
     /// Objects that were found to be missing or damaged.
-    pub(crate) damaged: Counter,
+    pub(crate) damaged_objects: Counter,
     /// Pieces that were not in memory, and on this disk.
     pub(crate) loaded_from_disk: Counter,
     /// Pieces that were nowhere but in the bucket.
     pub(crate) loaded_from_bucket: Counter,
 }
 
-impl Tiers {
+impl TieredStorage {
     /// The bucket, and who carries out what is asked of it: to be run on the control thread.
     pub(crate) fn new(
         world: &World,
@@ -151,12 +151,12 @@ impl Tiers {
         log_dir: LogDir,
         bucket: Option<Arc<dyn Bucket>>,
         settings: &BrokerConfig,
-    ) -> (Arc<Self>, Option<Carrier>) {
+    ) -> (Arc<Self>, Option<RequestExecutor>) {
         let bytes_max = settings.tier_cache_bytes;
         let disk_cache = DiskCache::new(&world.disk, &world.clock, data_dir, bytes_max);
-        let (requests, carrier) = Requests::new(world, bucket);
+        let (requests, executor) = BucketClient::new(world, bucket);
         let rates = Rates::default();
-        rates.follow(settings);
+        rates.configure(settings);
         let tiers = Self {
             requests,
             rates,
@@ -165,66 +165,76 @@ impl Tiers {
             log_dir,
             clock: Arc::clone(&world.clock),
             tasks: Arc::clone(&world.tasks),
-            dice: Arc::clone(&world.dice),
+            rng: Arc::clone(&world.rng),
             grace: Duration::from_millis(settings.tier_grace_ms.unsigned_abs()),
-            room: Semaphore::new(upload::ROOM_MIB),
-            passes: Arc::new(Semaphore::new(1)),
+            transfer_permits: Semaphore::new(upload::IN_FLIGHT_MIB_MAX),
+            compaction_permit: Arc::new(Semaphore::new(1)),
             repairs: repair::Repairs::default(),
             verifies_uploads: settings.tier_verify_interval_ms > 0,
-            loads: Semaphore::new(LOADS_AT_ONCE),
-            fence: Mutex::default(),
-            missed: Mutex::default(),
-            next_ms: AtomicI64::new(0),
-            figures: Figures::default(),
+            load_permits: Semaphore::new(MAX_CONCURRENT_LOADS),
+            fence_reason: Mutex::default(),
+            reported_missing: Mutex::default(),
+            next_id_ms: AtomicI64::new(0),
+            metrics: TierMetrics::default(),
         };
-        (Arc::new(tiers), carrier)
+        (Arc::new(tiers), executor)
     }
 
     /// Whether there is a bucket.
-    pub(crate) fn is_on(&self) -> bool {
-        self.requests.is_on()
+    pub(crate) fn is_enabled(&self) -> bool {
+        self.requests.is_enabled()
     }
 
     /// Why the bucket does not do what this broker asks of it, if so.
-    pub(crate) fn trouble(&self) -> Option<String> {
-        let rest = || self.requests.trouble(&[Right::List, Right::Delete, Right::Abort]);
-        self.why_not_copied().or_else(rest)
+    pub(crate) fn last_error(&self) -> Option<String> {
+        let other_error = || {
+            self.requests.last_error(&[
+                BucketOperation::List,
+                BucketOperation::Delete,
+                BucketOperation::Abort,
+            ])
+        };
+        self.upload_error().or_else(other_error)
     }
 
     /// Why no segment gets there, if so.
-    pub(crate) fn why_not_copied(&self) -> Option<String> {
-        let trouble = self.requests.trouble(&[Right::Get, Right::Put, Right::Upload]);
-        trouble.or_else(|| self.fence().clone())
+    pub(crate) fn upload_error(&self) -> Option<String> {
+        let error = self.requests.last_error(&[
+            BucketOperation::Get,
+            BucketOperation::Put,
+            BucketOperation::Upload,
+        ]);
+        error.or_else(|| self.fence_reason().clone())
     }
 
     /// Why what is read is not kept on local disk as well, if so: logs need the room.
-    pub(crate) fn cache_trouble(&self) -> Option<String> {
-        self.disk_cache.trouble()
+    pub(crate) fn disk_cache_error(&self) -> Option<String> {
+        self.disk_cache.disabled_reason()
     }
 
     /// Gives room back when logs need it, for ever.
-    pub(crate) async fn yield_room(self: Arc<Self>) {
-        Arc::clone(&self.disk_cache).yield_room().await;
+    pub(crate) async fn monitor_disk_space(self: Arc<Self>) {
+        Arc::clone(&self.disk_cache).monitor_disk_space().await;
     }
 
     /// From now on nothing is written there or removed for this reason, if there is one; gives it if that is news.
-    fn hold_back(&self, why: Option<String>) -> Option<String> {
-        let before = std::mem::replace(&mut *self.fence(), why.clone());
-        why.filter(|why| before.as_ref() != Some(why))
+    fn set_fence(&self, reason: Option<String>) -> Option<String> {
+        let previous = std::mem::replace(&mut *self.fence_reason(), reason.clone());
+        reason.filter(|reason| previous.as_ref() != Some(reason))
     }
 
-    fn fence(&self) -> MutexGuard<'_, Option<String>> {
+    fn fence_reason(&self) -> MutexGuard<'_, Option<String>> {
         // Whoever panicked in between left a text that is whole.
-        self.fence.lock().unwrap_or_else(PoisonError::into_inner)
+        self.fence_reason.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// What was asked of the bucket, by kind.
-    pub(crate) fn asked(&self) -> impl Iterator<Item = Asked> {
-        self.requests.counts()
+    pub(crate) fn request_stats(&self) -> impl Iterator<Item = RequestStats> {
+        self.requests.stats()
     }
 
     /// Bytes that are kept of what was read.
-    pub(crate) fn cached(&self) -> usize {
+    pub(crate) fn cached_bytes(&self) -> usize {
         self.cache.bytes()
     }
 
@@ -236,10 +246,10 @@ impl Tiers {
     /// Larger than all before: whoever looks for the newest manifest of a leader goes by that, and its clock may have
     /// gone back.
     fn new_id(&self) -> ObjectId {
-        let mut dice = [0; 10];
-        self.dice.fill("tier-object", &mut dice);
-        self.next_ms.fetch_max(self.clock.wall_ms(), Ordering::Relaxed);
-        ObjectId::new(self.next_ms.fetch_add(1, Ordering::Relaxed), dice)
+        let mut random = [0; 10];
+        self.rng.fill("tier-object", &mut random);
+        self.next_id_ms.fetch_max(self.clock.wall_ms(), Ordering::Relaxed);
+        ObjectId::new(self.next_id_ms.fetch_add(1, Ordering::Relaxed), random)
     }
 }
 
@@ -253,7 +263,7 @@ fn millis(time: Duration) -> i64 {
 }
 
 #[cfg(test)]
-impl Tiers {
+impl TieredStorage {
     /// Those of a broker in a simulated world, and their bucket, in which there is nothing.
     fn simulated(simulation: &world::simulated::Simulation) -> (Arc<Self>, Arc<dyn Bucket>) {
         let host = simulation.add_host("broker");
@@ -262,9 +272,9 @@ impl Tiers {
         world.disk.create_dir_all(dir).unwrap();
         let log_dir = LogDir::open(Arc::clone(&world.disk), dir).unwrap();
         let settings = config::Settings::resolve(config::Properties::new()).unwrap();
-        let (tiers, carrier) =
+        let (tiers, executor) =
             Self::new(&world, dir, log_dir, Some(Arc::clone(&bucket)), &settings.broker);
-        tokio::task::spawn_local(carrier.expect("there is a bucket").run());
+        tokio::task::spawn_local(executor.expect("there is a bucket").run());
         (tiers, bucket)
     }
 }
@@ -277,7 +287,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_newest_object_is_known_as_such_though_the_clock_goes_back() {
+    fn object_ids_increase_when_the_clock_goes_back() {
         let simulation = Simulation::new(SimulationOptions::new(1));
         simulation.run(async {
             let host = simulation.add_host("broker");
@@ -285,9 +295,9 @@ mod tests {
             world.disk.create_dir_all(dir).unwrap();
             let log_dir = LogDir::open(Arc::clone(&world.disk), dir).unwrap();
             let settings = Settings::resolve(Properties::new()).unwrap();
-            let (tiers, _) = Tiers::new(&world, dir, log_dir, None, &settings.broker);
+            let (tiers, _) = TieredStorage::new(&world, dir, log_dir, None, &settings.broker);
             let first = tiers.new_id();
-            assert_eq!(first.made_ms(), world.clock.wall_ms());
+            assert_eq!(first.created_ms(), world.clock.wall_ms());
             simulation.jump_clock(host, -3_600_000);
             let later = [tiers.new_id(), tiers.new_id()];
             assert!(first < later[0] && later[0] < later[1]);

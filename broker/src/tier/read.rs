@@ -14,66 +14,66 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use engine::Offset;
-use engine::tier::{Chunk, Entry, Manifest, Stored, Tier};
+use engine::tier::{Chunk, Manifest, ManifestEntry, ManifestPointer, RemoteSegment};
 use storage::{
-    AbortedTransaction, BucketSegment, ReadBucket, ReadError, ReadRequest, TimestampFound,
-    TimestampQuery,
+    AbortedTransaction, ReadError, ReadRemote, ReadRequest, RemoteSegmentReader,
+    TimestampAndOffset, TimestampQuery,
 };
 use wire::ErrorCode;
 use world::bucket::BucketError;
 use world::tasks::{Pool, blocking};
 
 use super::cache::{Key, Load, Part};
-use super::load::unreadable;
-use super::{Tiers, key};
+use super::load::decode_error;
+use super::{TieredStorage, key};
 use crate::errors::KafkaCode;
 use crate::ids::PartitionId;
 
 /// Bytes of a segment that are read at once.
 pub(super) const PART_BYTES: u64 = 2 << 20;
 /// So many such parts are expected to be wanted next.
-const AHEAD: u64 = 2;
+const PREFETCH_PARTS: u64 = 2;
 /// Segments that one read may have to look into: more than one only where compaction left a gap.
 const SEGMENTS_MAX: usize = 4;
 /// How long a search may take (Kafka's `remote.list.offsets.request.timeout.ms`).
-const PATIENCE: Duration = Duration::from_secs(30);
+const READ_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Why nothing was read.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum Unread {
+pub(crate) enum RemoteReadError {
     /// Ask again when it is here.
     #[error("remote segment read is in progress")]
     Loading(Arc<Load>),
     #[error("remote segment read failed: {0}")]
     Bucket(#[from] BucketError),
-    #[error("remote segment read timed out after {} s", PATIENCE.as_secs())]
-    Late,
+    #[error("remote segment read timed out after {} s", READ_TIMEOUT.as_secs())]
+    TimedOut,
     #[error(transparent)]
     Segment(#[from] ReadError),
 }
 
-impl KafkaCode for Unread {
+impl KafkaCode for RemoteReadError {
     fn code(&self) -> ErrorCode {
         match self {
             Self::Segment(error) => error.code(),
-            Self::Loading(_) | Self::Late => ErrorCode::RequestTimedOut,
+            Self::Loading(_) | Self::TimedOut => ErrorCode::RequestTimedOut,
             Self::Bucket(_) => ErrorCode::KafkaStorageError,
         }
     }
 }
 
 /// What there is for a consumer.
-pub(crate) struct Found {
+pub(crate) struct RemoteRecords {
     /// Whole batches.
-    pub(crate) pieces: Vec<Bytes>,
+    pub(crate) chunks: Vec<Bytes>,
     /// Transactions with records among them that were aborted.
     pub(crate) aborted: Vec<AbortedTransaction>,
 }
 
 /// A search by time.
 #[derive(Clone, Copy)]
-pub(crate) struct Question {
-    pub(crate) tier: Tier,
+pub(crate) struct RemoteOffsetQuery {
+    pub(crate) tier: ManifestPointer,
     pub(crate) query: TimestampQuery,
     /// Where the log starts.
     pub(crate) start: Offset,
@@ -81,72 +81,75 @@ pub(crate) struct Question {
     pub(crate) local_start: Offset,
 }
 
-impl Tiers {
+impl TieredStorage {
     /// Reads for a consumer, as far as it is here.
     pub(crate) async fn fetch(
         self: &Arc<Self>,
         id: PartitionId,
-        tier: Tier,
+        tier: ManifestPointer,
         request: ReadRequest,
-    ) -> Result<Found, Unread> {
+    ) -> Result<RemoteRecords, RemoteReadError> {
         let tiers = Arc::clone(self);
-        blocking(&*self.tasks, Pool::Read, move || tiers.fetch_now(id, &tier, &request)).await
+        blocking(&*self.tasks, Pool::Read, move || tiers.try_fetch(id, &tier, &request)).await
     }
 
     /// Reads for somebody who waits until it is here.
     pub(crate) async fn read(
         self: &Arc<Self>,
         id: PartitionId,
-        tier: Tier,
+        tier: ManifestPointer,
         request: ReadRequest,
-    ) -> Result<Found, Unread> {
-        self.settle(move |tiers| tiers.fetch_now(id, &tier, &request)).await
+    ) -> Result<RemoteRecords, RemoteReadError> {
+        self.retry_until_loaded(move |tiers| tiers.try_fetch(id, &tier, &request)).await
     }
 
     /// Finds a record by its time.
     pub(crate) async fn search(
         self: &Arc<Self>,
         id: PartitionId,
-        question: Question,
-    ) -> Result<Option<TimestampFound>, Unread> {
-        let (timestamp, from) = match question.query {
-            TimestampQuery::AtOrAfter(timestamp) => (timestamp, question.start),
-            TimestampQuery::From(offset) => (i64::MIN, offset.max(question.start)),
-            TimestampQuery::Max => return self.search_newest(id, question).await,
+        lookup: RemoteOffsetQuery,
+    ) -> Result<Option<TimestampAndOffset>, RemoteReadError> {
+        let (timestamp, from) = match lookup.query {
+            TimestampQuery::AtOrAfter(timestamp) => (timestamp, lookup.start),
+            TimestampQuery::From(offset) => (i64::MIN, offset.max(lookup.start)),
+            TimestampQuery::Max => return self.search_max_timestamp(id, lookup).await,
         };
-        self.settle(move |tiers| tiers.search_now(id, &question, timestamp, from)).await
+        self.retry_until_loaded(move |tiers| tiers.try_search(id, &lookup, timestamp, from)).await
     }
 
     /// Finds the newest record. What a manifest says of a segment is about all its records, also those before the log's
     /// start: so the one that may have it is looked into, and then others, as long as they may have a newer one.
-    async fn search_newest(
+    async fn search_max_timestamp(
         self: &Arc<Self>,
         id: PartitionId,
-        question: Question,
-    ) -> Result<Option<TimestampFound>, Unread> {
-        let Question { tier, start, .. } = question;
-        let (mut newest, mut known) = (None::<TimestampFound>, BTreeSet::new());
+        lookup: RemoteOffsetQuery,
+    ) -> Result<Option<TimestampAndOffset>, RemoteReadError> {
+        let RemoteOffsetQuery { tier, start, .. } = lookup;
+        let (mut newest, mut searched) = (None::<TimestampAndOffset>, BTreeSet::new());
         loop {
-            let (than, but) = (newest.map_or(-1, |it| it.timestamp), known.clone());
-            let next = move |tiers: &Arc<Self>| tiers.newest_segment(id, &question, than, &but);
-            let Some(stored) = self.settle(next).await? else { return Ok(newest) };
-            known.insert(stored.base);
-            let mut at = None;
+            let (newer_than, excluded) = (newest.map_or(-1, |it| it.timestamp), searched.clone());
+            let next = move |tiers: &Arc<Self>| {
+                tiers.max_timestamp_segment(id, &lookup, newer_than, &excluded)
+            };
+            let Some(meta) = self.retry_until_loaded(next).await? else { return Ok(newest) };
+            searched.insert(meta.base);
+            let mut position = None;
             loop {
-                let look = move |tiers: &Arc<Self>| {
+                let search_step = move |tiers: &Arc<Self>| {
                     let manifest = tiers.manifest(id, &tier)?;
-                    let segment = tiers.segment(id, &manifest, &stored)?;
-                    let last = Cell::default();
-                    let found = tiers
-                        .with_bytes(id, &stored, &last, |read| segment.newest(at, start, read));
-                    if let Some(last) = last.get() {
-                        tiers.read_ahead(id, &manifest, &stored, last);
+                    let segment = tiers.segment(id, &manifest, &meta)?;
+                    let last_part = Cell::default();
+                    let result = tiers.with_bytes(id, &meta, &last_part, |read| {
+                        segment.scan_max_timestamp(position, start, read)
+                    });
+                    if let Some(last_part) = last_part.get() {
+                        tiers.read_ahead(id, &manifest, &meta, last_part);
                     }
-                    found
+                    result
                 };
-                let (found, next) = self.settle(look).await?;
-                (newest, at) = (TimestampFound::newer(newest, found), next);
-                if at.is_none() {
+                let (result, next) = self.retry_until_loaded(search_step).await?;
+                (newest, position) = (TimestampAndOffset::latest_of(newest, result), next);
+                if position.is_none() {
                     break;
                 }
             }
@@ -154,29 +157,31 @@ impl Tiers {
     }
 
     /// The segment that may have the newest record, if it may be newer `than` that, `but` for those that are known.
-    fn newest_segment(
+    fn max_timestamp_segment(
         self: &Arc<Self>,
         id: PartitionId,
-        question: &Question,
-        than: i64,
-        but: &BTreeSet<Offset>,
-    ) -> Result<Option<Stored>, Unread> {
-        let manifest = self.manifest(id, &question.tier)?;
-        let mut newest: Option<Stored> = None;
+        lookup: &RemoteOffsetQuery,
+        newer_than: i64,
+        excluded: &BTreeSet<Offset>,
+    ) -> Result<Option<RemoteSegment>, RemoteReadError> {
+        let manifest = self.manifest(id, &lookup.tier)?;
+        let mut newest: Option<RemoteSegment> = None;
         for entry in manifest.newest_first() {
-            if entry.newest_ms() <= newest.map_or(than, |it| it.newest_ms) {
+            if entry.newest_ms() <= newest.map_or(newer_than, |it| it.newest_ms) {
                 break;
             }
             let segments = match entry {
-                Entry::Segment(stored) => vec![*stored],
-                Entry::Chunk(chunk) => Vec::clone(&*self.entries(id, chunk)?),
+                ManifestEntry::Segment(meta) => vec![*meta],
+                ManifestEntry::Chunk(chunk) => Vec::clone(&*self.chunk_entries(id, chunk)?),
             };
-            let may_have_it = |it: &Stored| {
-                it.end > question.start && it.base < question.local_start && !but.contains(&it.base)
+            let is_candidate = |it: &RemoteSegment| {
+                it.end > lookup.start
+                    && it.base < lookup.local_start
+                    && !excluded.contains(&it.base)
             };
-            for stored in segments.into_iter().filter(may_have_it) {
-                if stored.newest_ms > newest.map_or(than, |it| it.newest_ms) {
-                    newest = Some(stored);
+            for meta in segments.into_iter().filter(is_candidate) {
+                if meta.newest_ms > newest.map_or(newer_than, |it| it.newest_ms) {
+                    newest = Some(meta);
                 }
             }
         }
@@ -184,31 +189,31 @@ impl Tiers {
     }
 
     /// Asks until nothing is on its way any more.
-    pub(super) async fn settle<T: Send + 'static>(
+    pub(super) async fn retry_until_loaded<T: Send + 'static>(
         self: &Arc<Self>,
-        ask: impl Fn(&Arc<Self>) -> Result<T, Unread> + Clone + Send + 'static,
-    ) -> Result<T, Unread> {
-        let deadline = self.clock.tick() + PATIENCE;
+        operation: impl Fn(&Arc<Self>) -> Result<T, RemoteReadError> + Clone + Send + 'static,
+    ) -> Result<T, RemoteReadError> {
+        let deadline = self.clock.tick() + READ_TIMEOUT;
         loop {
-            let (tiers, ask) = (Arc::clone(self), ask.clone());
-            let load = match blocking(&*self.tasks, Pool::Read, move || ask(&tiers)).await {
-                Err(Unread::Loading(load)) => load,
-                done => return done,
+            let (tiers, operation) = (Arc::clone(self), operation.clone());
+            let load = match blocking(&*self.tasks, Pool::Read, move || operation(&tiers)).await {
+                Err(RemoteReadError::Loading(load)) => load,
+                result => return result,
             };
             tokio::select! {
                 biased;
-                () = load.ended() => {}
-                () = self.clock.sleep_until(deadline) => return Err(Unread::Late),
+                () = load.wait_until_done() => {}
+                () = self.clock.sleep_until(deadline) => return Err(RemoteReadError::TimedOut),
             }
         }
     }
 
-    fn fetch_now(
+    fn try_fetch(
         self: &Arc<Self>,
         id: PartitionId,
-        tier: &Tier,
+        tier: &ManifestPointer,
         request: &ReadRequest,
-    ) -> Result<Found, Unread> {
+    ) -> Result<RemoteRecords, RemoteReadError> {
         if request.from < tier.start {
             let (offset, start, end) = (request.from, tier.start, tier.end);
             return Err(ReadError::OutOfRange { offset, start, end }.into());
@@ -216,64 +221,67 @@ impl Tiers {
         let manifest = self.manifest(id, tier)?;
         let mut from = request.from;
         for _ in 0..SEGMENTS_MAX {
-            let Some(stored) = self.find(id, &manifest, from, i64::MIN)? else { break };
-            let segment = self.segment(id, &manifest, &stored)?;
-            let last = Cell::new(None);
-            let read = self.with_bytes(id, &stored, &last, |read| segment.fetch(request, read));
-            if let Some(last) = last.get() {
-                self.read_ahead(id, &manifest, &stored, last);
+            let Some(meta) = self.find_segment(id, &manifest, from, i64::MIN)? else { break };
+            let segment = self.segment(id, &manifest, &meta)?;
+            let last_part = Cell::new(None);
+            let read = self.with_bytes(id, &meta, &last_part, |read| segment.fetch(request, read));
+            if let Some(last_part) = last_part.get() {
+                self.read_ahead(id, &manifest, &meta, last_part);
             }
-            if let Some(pieces) = read? {
-                return Ok(Found { pieces, aborted: segment.aborted(request.from, stored.end) });
+            if let Some(chunks) = read? {
+                return Ok(RemoteRecords {
+                    chunks,
+                    aborted: segment.aborted(request.from, meta.end),
+                });
             }
-            from = stored.end;
+            from = meta.end;
         }
         // The leader knows of it, and looks for another manifest ([`super::rescue`]).
-        Err(ReadError::Gone(key(id, &tier.name()).into()).into())
+        Err(ReadError::SegmentChanged(key(id, &tier.name()).into()).into())
     }
 
-    fn search_now(
+    fn try_search(
         self: &Arc<Self>,
         id: PartitionId,
-        question: &Question,
+        lookup: &RemoteOffsetQuery,
         timestamp: i64,
         mut from: Offset,
-    ) -> Result<Option<TimestampFound>, Unread> {
-        let manifest = self.manifest(id, &question.tier)?;
+    ) -> Result<Option<TimestampAndOffset>, RemoteReadError> {
+        let manifest = self.manifest(id, &lookup.tier)?;
         loop {
-            let stored = self.find(id, &manifest, from, timestamp)?;
-            let Some(stored) = stored.filter(|stored| stored.base < question.local_start) else {
+            let meta = self.find_segment(id, &manifest, from, timestamp)?;
+            let Some(meta) = meta.filter(|meta| meta.base < lookup.local_start) else {
                 return Ok(None);
             };
-            let segment = self.segment(id, &manifest, &stored)?;
-            let found = self.with_bytes(id, &stored, &Cell::default(), |read| {
+            let segment = self.segment(id, &manifest, &meta)?;
+            let result = self.with_bytes(id, &meta, &Cell::default(), |read| {
                 segment.search(timestamp, from, read)
             })?;
-            if found.is_some() {
-                return Ok(found);
+            if result.is_some() {
+                return Ok(result);
             }
-            from = stored.end;
+            from = meta.end;
         }
     }
 
     /// The first segment that ends behind `from` and may have a record that is so late.
-    pub(super) fn find(
+    pub(super) fn find_segment(
         self: &Arc<Self>,
         id: PartitionId,
         manifest: &Manifest,
         mut from: Offset,
         timestamp: i64,
-    ) -> Result<Option<Stored>, Unread> {
+    ) -> Result<Option<RemoteSegment>, RemoteReadError> {
         loop {
-            let chunk = match manifest.find_time(timestamp, from) {
+            let chunk = match manifest.find_by_timestamp(timestamp, from) {
                 None => return Ok(None),
-                Some(Entry::Segment(stored)) => return Ok(Some(*stored)),
-                Some(Entry::Chunk(chunk)) => chunk,
+                Some(ManifestEntry::Segment(meta)) => return Ok(Some(*meta)),
+                Some(ManifestEntry::Chunk(chunk)) => chunk,
             };
-            let entries = self.entries(id, chunk)?;
-            let is_it = |stored: &&Stored| stored.end > from && stored.newest_ms >= timestamp;
-            if let Some(stored) = entries.iter().find(is_it) {
-                return Ok(Some(*stored));
+            let entries = self.chunk_entries(id, chunk)?;
+            let matches = |meta: &&RemoteSegment| meta.end > from && meta.newest_ms >= timestamp;
+            if let Some(meta) = entries.iter().find(matches) {
+                return Ok(Some(*meta));
             }
             from = chunk.end;
         }
@@ -285,11 +293,11 @@ impl Tiers {
         id: PartitionId,
         manifest: &Manifest,
         from: Offset,
-    ) -> Result<Vec<Stored>, Unread> {
-        match manifest.find_time(i64::MIN, from) {
+    ) -> Result<Vec<RemoteSegment>, RemoteReadError> {
+        match manifest.find_by_timestamp(i64::MIN, from) {
             None => Ok(Vec::new()),
-            Some(Entry::Segment(stored)) => Ok(vec![*stored]),
-            Some(Entry::Chunk(chunk)) => Ok(Vec::clone(&*self.entries(id, chunk)?)),
+            Some(ManifestEntry::Segment(meta)) => Ok(vec![*meta]),
+            Some(ManifestEntry::Chunk(chunk)) => Ok(Vec::clone(&*self.chunk_entries(id, chunk)?)),
         }
     }
 
@@ -297,25 +305,25 @@ impl Tiers {
     pub(super) fn manifest(
         self: &Arc<Self>,
         partition: PartitionId,
-        tier: &Tier,
-    ) -> Result<Arc<Manifest>, Unread> {
+        tier: &ManifestPointer,
+    ) -> Result<Arc<Manifest>, RemoteReadError> {
         let tier = *tier;
-        let key = Key { partition, object: tier.name(), part: Part::Meaning };
-        self.piece(key, None, move |object| {
-            tier.read(&object).map_err(|error| unreadable(&key.object, &error))
+        let key = Key { partition, object: tier.name(), part: Part::Parsed };
+        self.get_or_load(key, None, move |object| {
+            tier.decode_manifest(&object).map_err(|error| decode_error(&key.object, &error))
         })
     }
 
     /// The entries of a chunk.
-    pub(super) fn entries(
+    pub(super) fn chunk_entries(
         self: &Arc<Self>,
         partition: PartitionId,
         chunk: &Chunk,
-    ) -> Result<Arc<Vec<Stored>>, Unread> {
+    ) -> Result<Arc<Vec<RemoteSegment>>, RemoteReadError> {
         let chunk = *chunk;
-        let key = Key { partition, object: chunk.name(), part: Part::Meaning };
-        self.piece(key, None, move |object| {
-            chunk.read(&object).map_err(|error| unreadable(&key.object, &error))
+        let key = Key { partition, object: chunk.name(), part: Part::Parsed };
+        self.get_or_load(key, None, move |object| {
+            chunk.decode(&object).map_err(|error| decode_error(&key.object, &error))
         })
     }
 
@@ -324,13 +332,13 @@ impl Tiers {
         self: &Arc<Self>,
         partition: PartitionId,
         manifest: &Manifest,
-        stored: &Stored,
-    ) -> Result<Arc<BucketSegment>, Unread> {
-        let key = Key { partition, object: stored.name(), part: Part::Meaning };
-        let notes = stored.log_bytes..stored.log_bytes + u64::from(stored.notes_bytes);
-        let (log_dir, stored, epochs) = (self.log_dir.clone(), *stored, manifest.epochs().clone());
-        self.piece(key, Some(notes), move |notes| {
-            let segment = log_dir.bucket_segment(&stored, &notes, &epochs);
+        meta: &RemoteSegment,
+    ) -> Result<Arc<RemoteSegmentReader>, RemoteReadError> {
+        let key = Key { partition, object: meta.name(), part: Part::Parsed };
+        let indexes = meta.log_bytes..meta.log_bytes + u64::from(meta.index_bytes);
+        let (log_dir, meta, epochs) = (self.log_dir.clone(), *meta, manifest.epochs().clone());
+        self.get_or_load(key, Some(indexes), move |indexes| {
+            let segment = log_dir.open_remote_segment(&meta, &indexes, &epochs);
             segment.map_err(|error| BucketError::NotFound(error.to_string()))
         })
     }
@@ -339,74 +347,84 @@ impl Tiers {
     fn with_bytes<T>(
         self: &Arc<Self>,
         id: PartitionId,
-        stored: &Stored,
-        last: &Cell<Option<u64>>,
-        ask: impl FnOnce(&ReadBucket<'_>) -> Result<T, ReadError>,
-    ) -> Result<T, Unread> {
-        let missing = RefCell::new(None);
-        let read = |at: u64, needed: usize| {
-            let (number, skipped) = (at / PART_BYTES, at % PART_BYTES);
-            last.set(last.get().max(Some(number)));
-            let (key, range) = part_of(id, stored, number);
-            match self.piece(key, Some(range), Ok) {
+        meta: &RemoteSegment,
+        last_part: &Cell<Option<u64>>,
+        operation: impl FnOnce(&ReadRemote<'_>) -> Result<T, ReadError>,
+    ) -> Result<T, RemoteReadError> {
+        let miss = RefCell::new(None);
+        let read = |at: u64, needed_bytes: usize| {
+            let (number, skip) = (at / PART_BYTES, at % PART_BYTES);
+            last_part.set(last_part.get().max(Some(number)));
+            let (key, range) = part_key_and_range(id, meta, number);
+            match self.get_or_load(key, Some(range), Ok) {
                 Ok(part) => {
-                    let skipped = usize::try_from(skipped).expect("less than a part");
-                    Ok(part.slice(skipped.min(part.len())..))
+                    let skip = usize::try_from(skip).expect("less than a part");
+                    Ok(part.slice(skip.min(part.len())..))
                 }
-                Err(unread) => {
-                    self.cache.make_room(needed);
-                    missing.replace(Some(unread));
+                Err(error) => {
+                    self.cache.reserve_for_batch(needed_bytes);
+                    miss.replace(Some(error));
                     Err(io::ErrorKind::WouldBlock.into())
                 }
             }
         };
-        let done = ask(&read);
-        match (done, missing.into_inner()) {
-            (Err(ReadError::WouldBlock), Some(unread)) => Err(unread),
+        let result = operation(&read);
+        match (result, miss.into_inner()) {
+            (Err(ReadError::WouldBlock), Some(error)) => Err(error),
             (Err(error), _) => {
                 // If it was damaged on the way, it is whole the next time.
-                self.cache.forget(id, &stored.name());
-                self.disk_cache.forget(id, &stored.name());
+                self.cache.invalidate(id, &meta.name());
+                self.disk_cache.invalidate(id, &meta.name());
                 Err(match error {
                     // Until then it is as good as none. Java's consumers end when they are told of damage.
                     ReadError::Corrupt { .. } => BucketError::NotFound(error.to_string()).into(),
                     error => error.into(),
                 })
             }
-            (Ok(done), _) => Ok(done),
+            (Ok(result), _) => Ok(result),
         }
     }
 
     /// Loads what follows, for one who reads on: the part before was wanted as well.
-    fn read_ahead(self: &Arc<Self>, id: PartitionId, manifest: &Manifest, of: &Stored, at: u64) {
-        if at > 0 && !self.cache.has(&part_of(id, of, at - 1).0) {
+    fn read_ahead(
+        self: &Arc<Self>,
+        id: PartitionId,
+        manifest: &Manifest,
+        meta: &RemoteSegment,
+        part: u64,
+    ) {
+        if part > 0 && !self.cache.contains(&part_key_and_range(id, meta, part - 1).0) {
             return;
         }
-        let parts = of.log_bytes.div_ceil(PART_BYTES);
-        for number in (at + 1..=at + AHEAD).take_while(|number| *number < parts) {
-            self.load_ahead(id, of, number);
+        let parts = meta.log_bytes.div_ceil(PART_BYTES);
+        for number in (part + 1..=part + PREFETCH_PARTS).take_while(|number| *number < parts) {
+            self.prefetch_part(id, meta, number);
         }
-        if at + AHEAD >= parts
-            && let Ok(Some(next)) = self.find(id, manifest, of.end, i64::MIN)
+        if part + PREFETCH_PARTS >= parts
+            && let Ok(Some(next)) = self.find_segment(id, manifest, meta.end, i64::MIN)
         {
             // Whether it is here already is no matter.
             let _ = self.segment(id, manifest, &next);
-            self.load_ahead(id, &next, 0);
+            self.prefetch_part(id, &next, 0);
         }
     }
 
-    fn load_ahead(self: &Arc<Self>, id: PartitionId, of: &Stored, number: u64) {
-        let (key, range) = part_of(id, of, number);
+    fn prefetch_part(self: &Arc<Self>, id: PartitionId, meta: &RemoteSegment, number: u64) {
+        let (key, range) = part_key_and_range(id, meta, number);
         let bytes = usize::try_from(PART_BYTES).expect("a part fits into memory");
-        if let Some(load) = self.cache.look_ahead(&key, bytes) {
+        if let Some(load) = self.cache.begin_prefetch(&key, bytes) {
             self.load(key, Some(range), Ok, &load);
         }
     }
 }
 
 /// The name of a part of a segment, and where it lies in the object.
-fn part_of(partition: PartitionId, stored: &Stored, number: u64) -> (Key, Range<u64>) {
+fn part_key_and_range(
+    partition: PartitionId,
+    meta: &RemoteSegment,
+    number: u64,
+) -> (Key, Range<u64>) {
     let from = number * PART_BYTES;
-    let key = Key { partition, object: stored.name(), part: Part::Bytes(number) };
-    (key, from..(from + PART_BYTES).min(stored.log_bytes))
+    let key = Key { partition, object: meta.name(), part: Part::Bytes(number) };
+    (key, from..(from + PART_BYTES).min(meta.log_bytes))
 }

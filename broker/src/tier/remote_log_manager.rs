@@ -15,13 +15,13 @@ use tokio::sync::{Semaphore, oneshot};
 use wire::ErrorCode;
 use world::tasks::spawn_local;
 
-use super::Tiers;
-use super::commit::Uncommitted;
-use super::compact::Pass;
-use super::diary::{Diary, Swept};
-use super::draft::{Draft, Facts, Undone};
-use super::read::Unread;
-use super::requests::Right;
+use super::TieredStorage;
+use super::commit::ManifestCommitError;
+use super::compact::CompactionPass;
+use super::manifest_draft::{LogSnapshot, ManifestDraft, RemoteTaskError};
+use super::read::RemoteReadError;
+use super::requests::BucketOperation;
+use super::task_state::{OrphanCleanupResult, RemoteTaskState};
 use crate::controller::ActiveController;
 use crate::controller_client::ControllerChannel;
 use crate::ids::PartitionId;
@@ -29,75 +29,77 @@ use crate::partition::{Partition, PartitionRef, flush};
 use crate::replica_manager::ReplicaManager;
 
 /// How often partitions are looked at.
-const LOOK: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// So many partitions of a shard have their turn at once.
-const AT_ONCE: usize = 4;
+const MAX_CONCURRENT_CYCLES: usize = 4;
 /// How often a leader looks for objects that nothing names, though nothing has failed.
-const SWEEP_EVERY: Duration = Duration::from_secs(24 * 3600);
+const ORPHAN_CLEANUP_INTERVAL: Duration = Duration::from_secs(24 * 3600);
 /// So often at most while such objects come of age, one after another: each time all of the partition is listed.
-const SWEEPS_PER_GRACE: u32 = 10;
+const CLEANUPS_PER_GRACE: u32 = 10;
 /// How often it is looked whether what is in the bucket is worth being written anew, though nothing was copied.
-const COMPACT_EVERY: Duration = Duration::from_secs(300);
+const COMPACTION_CHECK_INTERVAL: Duration = Duration::from_secs(300);
 /// How often a partition looks whether it may have the only pass of a broker.
-const PASS_LOOK: Duration = Duration::from_secs(30);
+const COMPACTION_PERMIT_RETRY: Duration = Duration::from_secs(30);
 /// What is remembered of a partition that is not led here any more is forgotten after this time.
-const FORGOTTEN: Duration = Duration::from_secs(60);
+const TASK_STATE_TTL: Duration = Duration::from_secs(60);
 
 /// What a shard does for its partitions in the bucket.
 pub(crate) struct RemoteLogManager {
     pub(super) replicas: Rc<ReplicaManager>,
-    pub(crate) tiers: Arc<Tiers>,
+    pub(crate) tiers: Arc<TieredStorage>,
     pub(super) controller: Arc<ActiveController>,
     channel: ControllerChannel,
-    turns: Semaphore,
-    diaries: RefCell<BTreeMap<PartitionId, Diary>>,
+    cycle_permits: Semaphore,
+    task_states: RefCell<BTreeMap<PartitionId, RemoteTaskState>>,
 }
 
 /// For ever, if there is a bucket.
-pub(crate) async fn tend(manager: Rc<RemoteLogManager>) {
+pub(crate) async fn run_remote_tasks(manager: Rc<RemoteLogManager>) {
     let RemoteLogManager { replicas, tiers, .. } = &*manager;
-    if !tiers.is_on() {
+    if !tiers.is_enabled() {
         return;
     }
     loop {
-        replicas.node.world.clock.sleep(LOOK).await;
-        tiers.rates.follow(&replicas.node.state().settings.broker);
+        replicas.node.world.clock.sleep(POLL_INTERVAL).await;
+        tiers.rates.configure(&replicas.node.state().settings.broker);
         for partition in replicas.open_partitions() {
-            manager.look(&partition);
+            manager.poll(&partition);
         }
         let now = replicas.node.now().tick;
-        let is_used = |diary: &Diary| diary.is_busy || now < diary.looked_at + FORGOTTEN;
-        manager.diaries.borrow_mut().retain(|_, diary| is_used(diary));
+        let is_used = |task_state: &RemoteTaskState| {
+            task_state.is_busy || now < task_state.last_polled_at + TASK_STATE_TTL
+        };
+        manager.task_states.borrow_mut().retain(|_, task_state| is_used(task_state));
     }
 }
 
 /// Has a partition's objects that nothing names removed, in its next turn: no other moment is safe from a copy that is
 /// about to count. The sender is dropped if this broker does not lead.
-pub(crate) fn sweep_soon(
+pub(crate) fn request_orphan_cleanup(
     manager: &Rc<RemoteLogManager>,
     partition: &PartitionRef,
-) -> oneshot::Receiver<Swept> {
-    let (tell, told) = oneshot::channel();
-    if manager.tiers.is_on() {
+) -> oneshot::Receiver<OrphanCleanupResult> {
+    let (reply_tx, reply_rx) = oneshot::channel();
+    if manager.tiers.is_enabled() {
         // Whoever has just begun to lead has no diary before.
-        manager.look(partition);
+        manager.poll(partition);
         let (id, now) = (partition.borrow().id(), manager.replicas.now().tick);
-        manager.with_diary(id, |diary| diary.ask_for_sweep(now, tell));
-        manager.look(partition);
+        manager.with_task_state(id, |task_state| task_state.request_cleanup(now, reply_tx));
+        manager.poll(partition);
     }
-    told
+    reply_rx
 }
 
 impl RemoteLogManager {
     pub(crate) fn new(
         replicas: Rc<ReplicaManager>,
-        tiers: Arc<Tiers>,
+        tiers: Arc<TieredStorage>,
         controller: Arc<ActiveController>,
     ) -> Self {
         Self {
             channel: ControllerChannel::new(&controller),
-            turns: Semaphore::new(AT_ONCE),
-            diaries: RefCell::default(),
+            cycle_permits: Semaphore::new(MAX_CONCURRENT_CYCLES),
+            task_states: RefCell::default(),
             replicas,
             tiers,
             controller,
@@ -105,30 +107,30 @@ impl RemoteLogManager {
     }
 
     /// Does what needs no bucket, and begins a turn if something is due.
-    fn look(self: &Rc<Self>, partition: &PartitionRef) {
-        if self.is_due(partition) {
+    fn poll(self: &Rc<Self>, partition: &PartitionRef) {
+        if self.try_claim_cycle(partition) {
             let (manager, partition) = (Rc::clone(self), Rc::clone(partition));
-            spawn_local(async move { manager.turn(&partition).await });
+            spawn_local(async move { manager.run_cycles(&partition).await });
         }
     }
 
     /// Says whether the caller is to begin a turn: nobody else does from then on.
-    fn is_due(&self, partition: &PartitionRef) -> bool {
+    fn try_claim_cycle(&self, partition: &PartitionRef) -> bool {
         if !partition.borrow().is_tiered() {
             return false;
         }
         let (replicas, now) = (&self.replicas, self.replicas.now());
-        let (start_moved, is_unnoted, must_roll) = {
+        let (removal, needs_snapshots, must_roll) = {
             let mut partition = partition.borrow_mut();
-            let is_compacted = self.compacts(&partition);
+            let is_compacted = self.is_compaction_enabled(&partition);
             partition.compact_before_upload(is_compacted, now);
             let must_roll = partition.is_upload_roll_due(now);
             // A flush that ran at that moment has not written what was known of producers, and may be the last one.
-            let is_unnoted = partition.has_unwritten_snapshots();
-            (partition.follow_tier(), is_unnoted, must_roll)
+            let needs_snapshots = partition.has_unwritten_snapshots();
+            (partition.follow_remote_start(), needs_snapshots, must_roll)
         };
-        if let Some(removal) = start_moved {
-            replicas.remove(partition, removal);
+        if let Some(removal) = removal {
+            replicas.remove_files(partition, removal);
         }
         if must_roll {
             let (replicas, partition) = (Rc::clone(replicas), Rc::clone(partition));
@@ -136,92 +138,95 @@ impl RemoteLogManager {
                 replicas.roll(&partition).await;
                 flush(&replicas.logs, &partition);
             });
-        } else if is_unnoted {
+        } else if needs_snapshots {
             flush(&replicas.logs, partition);
         }
         let may_lead = replicas.membership.may_lead(now);
         let partition = partition.borrow();
         // What a read-only copy shows is looked after by whose it is.
-        let may_tend = may_lead && !partition.is_read_only();
-        let Some(epoch) = partition.leads_under().filter(|_| may_tend) else { return false };
+        let may_run = may_lead && !partition.is_read_only();
+        let Some(epoch) = partition.active_leader_epoch().filter(|_| may_run) else { return false };
         let tiers = &self.tiers;
-        let new = || Diary::new(epoch, now.tick, tiers.grace + LOOK);
-        let mut diaries = self.diaries.borrow_mut();
-        let diary = diaries.entry(partition.id()).or_insert_with(new);
-        if diary.is_busy {
+        let new = || RemoteTaskState::new(epoch, now.tick, tiers.grace + POLL_INTERVAL);
+        let mut task_states = self.task_states.borrow_mut();
+        let task_state = task_states.entry(partition.id()).or_insert_with(new);
+        if task_state.is_busy {
             return false;
         }
-        if diary.epoch != epoch {
-            *diary = new();
+        if task_state.epoch != epoch {
+            *task_state = new();
         }
-        diary.looked_at = now.tick;
-        let compacts = self.compacts(&partition);
-        if !compacts {
+        task_state.last_polled_at = now.tick;
+        let is_compacted = self.is_compaction_enabled(&partition);
+        if !is_compacted {
             // Others may want to have its memory.
-            diary.pass = None;
+            task_state.pass = None;
         }
-        let is_due = diary.is_due(now.tick, compacts)
+        let is_due = task_state.is_due(now.tick, is_compacted)
             || partition.missing_offsets().is_some()
             || tiers.repairs.next(partition.id()).is_some()
             || partition.is_upload_due(now);
-        let rights = [Right::Get, Right::Put, Right::Upload];
-        let rests = diary.rests(now.tick) || tiers.requests.rests(&rights);
-        diary.is_busy = is_due && !rests;
-        diary.is_busy
+        let operations = [BucketOperation::Get, BucketOperation::Put, BucketOperation::Upload];
+        let is_backing_off =
+            task_state.is_backing_off(now.tick) || tiers.requests.is_backing_off(&operations);
+        task_state.is_busy = is_due && !is_backing_off;
+        task_state.is_busy
     }
 
-    fn compacts(&self, partition: &Partition) -> bool {
+    fn is_compaction_enabled(&self, partition: &Partition) -> bool {
         partition.log_config().compact && self.replicas.node.state().settings.broker.cleaner_enable
     }
 
     /// Goes on as long as something is due. Others have their turns in between.
-    async fn turn(&self, partition: &PartitionRef) {
+    async fn run_cycles(&self, partition: &PartitionRef) {
         let id = partition.borrow().id();
         loop {
-            let done = {
-                let _turn = self.turns.acquire().await;
-                self.try_turn(partition).await
+            let result = {
+                let _permit = self.cycle_permits.acquire().await;
+                self.run_cycle(partition).await
             };
-            self.with_diary(id, |diary| diary.is_busy = false);
-            match done {
-                Ok(has_changed) if has_changed && self.is_due(partition) => {}
+            self.with_task_state(id, |task_state| task_state.is_busy = false);
+            match result {
+                Ok(has_changed) if has_changed && self.try_claim_cycle(partition) => {}
                 Ok(_) => return,
-                Err(error) => return self.failed(partition, &error),
+                Err(error) => return self.on_cycle_failed(partition, &error),
             }
         }
     }
 
-    fn with_diary(&self, id: PartitionId, change: impl FnOnce(&mut Diary)) {
-        if let Some(diary) = self.diaries.borrow_mut().get_mut(&id) {
-            change(diary);
+    fn with_task_state(&self, id: PartitionId, change: impl FnOnce(&mut RemoteTaskState)) {
+        if let Some(task_state) = self.task_states.borrow_mut().get_mut(&id) {
+            change(task_state);
         }
     }
 
-    fn failed(&self, partition: &PartitionRef, error: &Undone) {
+    fn on_cycle_failed(&self, partition: &PartitionRef, error: &RemoteTaskError) {
         let (replicas, partition) = (&self.replicas, partition.borrow());
-        if let Undone::Segment(error) = error {
-            replicas.read_failed(partition.id(), error);
+        if let RemoteTaskError::Segment(error) = error {
+            replicas.report_read_error(partition.id(), error);
         }
-        let is_told = match error {
+        let is_reported = match error {
             // The cleaner was faster, and has left other files.
-            Undone::Segment(ReadError::Gone(_)) => true,
+            RemoteTaskError::Segment(ReadError::SegmentChanged(_)) => true,
             // That is told for all partitions at once.
-            Undone::Bucket(_) | Undone::Unread(_) => self.tiers.trouble().is_some(),
+            RemoteTaskError::Bucket(_) | RemoteTaskError::RemoteRead(_) => {
+                self.tiers.last_error().is_some()
+            }
             // Somebody else leads, or the topic is gone.
-            Undone::Uncommitted(Uncommitted::Refused { code, .. }) => {
+            RemoteTaskError::Commit(ManifestCommitError::Rejected { code, .. }) => {
                 matches!(code, ErrorCode::FencedLeaderEpoch | ErrorCode::UnknownTopicId)
             }
             _ => false,
         };
         // A refusal may be of a second try, whose first one counts.
-        let is_in_doubt = matches!(error, Undone::Uncommitted(_));
+        let is_outcome_unknown = matches!(error, RemoteTaskError::Commit(_));
         let (error, now, grace) =
-            (error.to_string(), replicas.node.now().tick, self.tiers.grace + LOOK);
-        self.with_diary(partition.id(), |diary| {
-            if is_in_doubt {
-                diary.doubt(now, grace);
+            (error.to_string(), replicas.node.now().tick, self.tiers.grace + POLL_INTERVAL);
+        self.with_task_state(partition.id(), |task_state| {
+            if is_outcome_unknown {
+                task_state.postpone_cleanup(now, grace);
             }
-            if diary.failed(now, grace, &error) && !is_told {
+            if task_state.on_failure(now, grace, &error) && !is_reported {
                 let name = partition.name();
                 tracing::warn!(
                     partition = %name,
@@ -233,77 +238,90 @@ impl RemoteLogManager {
     }
 
     /// Says whether the quorum knows another manifest by it.
-    async fn try_turn(&self, partition: &PartitionRef) -> Result<bool, Undone> {
+    async fn run_cycle(&self, partition: &PartitionRef) -> Result<bool, RemoteTaskError> {
         let (replicas, tiers) = (&self.replicas, &self.tiers);
-        let Some((facts, copy)) = self.facts(partition)? else { return Ok(false) };
-        let (id, epoch, now) = (facts.id, facts.epoch, replicas.node.now().tick);
-        let (mut expires, mut sweeps) = (false, false);
-        self.with_diary(id, |diary| {
-            (expires, sweeps) = (now >= diary.expires_at, now >= diary.sweeps_at);
+        let Some((log_state, upload)) = self.capture_log_state(partition)? else {
+            return Ok(false);
+        };
+        let (id, epoch, now) = (log_state.id, log_state.epoch, replicas.node.now().tick);
+        let (mut is_expiry_due, mut is_cleanup_due) = (false, false);
+        self.with_task_state(id, |task_state| {
+            (is_expiry_due, is_cleanup_due) =
+                (now >= task_state.next_expiry_at, now >= task_state.next_cleanup_at);
         });
         tiers.claim(&replicas.node).await?;
-        let mut draft = Draft::open(tiers, facts).await?;
-        if expires && let Err(error) = draft.collect().await {
+        let mut draft = ManifestDraft::open(tiers, log_state).await?;
+        if is_expiry_due && let Err(error) = draft.delete_obsolete().await {
             tracing::debug!(%error, "cannot delete obsolete objects from the bucket; will retry");
         }
-        if expires && let Err(error) = draft.expire().await {
-            tiers.missed(&Unread::Bucket(error));
+        if is_expiry_due && let Err(error) = draft.expire().await {
+            tiers.report_missing(&RemoteReadError::Bucket(error));
         }
-        let mut uncompacted = None;
+        let mut compaction_error = None;
         if let Some(damaged) = tiers.repairs.next(id) {
-            self.with_diary(id, |diary| diary.pass = None);
+            self.with_task_state(id, |task_state| task_state.pass = None);
             draft.repair(partition, damaged).await?;
             tiers.claim(&replicas.node).await?;
-        } else if let Some(job) = copy {
-            draft.copy(job).await?;
-            self.with_diary(id, |diary| diary.compacts_at = diary.compacts_at.min(now));
+        } else if let Some(job) = upload {
+            draft.upload_segment(job).await?;
+            self.with_task_state(id, |task_state| {
+                task_state.next_compaction_at = task_state.next_compaction_at.min(now)
+            });
             // That took a while.
             tiers.claim(&replicas.node).await?;
         } else {
             match self.compact(partition, &mut draft).await {
                 Ok(false) => {}
-                done => {
-                    uncompacted = done.err();
+                result => {
+                    compaction_error = result.err();
                     tiers.claim(&replicas.node).await?;
                 }
             }
         }
-        let (has_changed, uncopied) = (draft.has_changed, draft.uncopied.take());
+        let (has_changed, upload_error) = (draft.has_changed, draft.upload_error.take());
         let (tier, manifest) = draft.commit(replicas, &self.channel).await?;
-        self.with_diary(id, Diary::committed);
-        if sweeps && replicas.membership.may_lead(replicas.node.now()) {
-            let swept = tiers.sweep(&replicas.node, id, epoch, tier.as_ref(), &manifest).await;
-            self.swept(partition, swept.map_err(|error| error.to_string()));
+        self.with_task_state(id, RemoteTaskState::on_committed);
+        if is_cleanup_due && replicas.membership.may_lead(replicas.node.now()) {
+            let result =
+                tiers.delete_orphans(&replicas.node, id, epoch, tier.as_ref(), &manifest).await;
+            self.on_cleanup_done(partition, result.map_err(|error| error.to_string()));
         }
         let interval = replicas.node.state().settings.broker.log_retention_check_interval_ms;
         let next = replicas.node.now().after(Duration::from_millis(interval.unsigned_abs()));
-        self.with_diary(id, |diary| {
-            diary.expires_at = if expires { next } else { diary.expires_at };
+        self.with_task_state(id, |task_state| {
+            task_state.next_expiry_at =
+                if is_expiry_due { next } else { task_state.next_expiry_at };
         });
-        if let Some(error) = uncopied {
+        if let Some(error) = upload_error {
             return Err(error);
         }
-        self.with_diary(id, Diary::did_well);
-        if let Some(error) = uncompacted {
-            self.uncompacted(partition, &error);
+        self.with_task_state(id, RemoteTaskState::on_success);
+        if let Some(error) = compaction_error {
+            self.on_compaction_failed(partition, &error);
         }
         Ok(has_changed)
     }
 
     /// That keeps nothing else from being done.
-    fn uncompacted(&self, partition: &PartitionRef, error: &Undone) {
+    fn on_compaction_failed(&self, partition: &PartitionRef, error: &RemoteTaskError) {
         let (partition, replicas) = (partition.borrow(), &self.replicas);
         tracing::warn!(
             partition = %partition.name(), %error,
             "cannot compact remote segments; will retry"
         );
-        let (now, grace) = (replicas.node.now().tick, self.tiers.grace + LOOK);
-        self.with_diary(partition.id(), |diary| diary.left_something(now, grace));
+        let (now, grace) = (replicas.node.now().tick, self.tiers.grace + POLL_INTERVAL);
+        self.with_task_state(partition.id(), |task_state| {
+            task_state.on_possible_orphans(now, grace)
+        });
     }
 
-    fn swept(&self, partition: &PartitionRef, swept: Result<(usize, Option<Duration>), String>) {
+    fn on_cleanup_done(
+        &self,
+        partition: &PartitionRef,
+        result: Result<(usize, Option<Duration>), String>,
+    ) {
         let (partition, replicas) = (partition.borrow(), &self.replicas);
-        let pause = match &swept {
+        let delay = match &result {
             Ok((count, wait)) => {
                 if *count > 0 {
                     tracing::info!(
@@ -312,8 +330,10 @@ impl RemoteLogManager {
                         "deleted orphaned objects"
                     );
                 }
-                let more = self.tiers.grace / SWEEPS_PER_GRACE;
-                wait.map_or(SWEEP_EVERY, |wait| SWEEP_EVERY.min(wait + more))
+                let slack = self.tiers.grace / CLEANUPS_PER_GRACE;
+                wait.map_or(ORPHAN_CLEANUP_INTERVAL, |wait| {
+                    ORPHAN_CLEANUP_INTERVAL.min(wait + slack)
+                })
             }
             Err(error) => {
                 tracing::debug!(
@@ -324,8 +344,10 @@ impl RemoteLogManager {
                 self.tiers.grace
             }
         };
-        let (swept, now) = (swept.map(|(count, _)| count), replicas.node.now().tick);
-        self.with_diary(partition.id(), |diary| diary.swept(&swept, now, pause));
+        let (result, now) = (result.map(|(count, _)| count), replicas.node.now().tick);
+        self.with_task_state(partition.id(), |task_state| {
+            task_state.on_cleanup_done(&result, now, delay)
+        });
     }
 
     /// Goes on to compact what is in the bucket, or has small segments there become one, if it is worth it. Says
@@ -333,22 +355,22 @@ impl RemoteLogManager {
     async fn compact(
         &self,
         partition: &PartitionRef,
-        draft: &mut Draft<'_>,
-    ) -> Result<bool, Undone> {
-        let (replicas, id, config) = (&self.replicas, draft.facts.id, &draft.facts.config);
+        draft: &mut ManifestDraft<'_>,
+    ) -> Result<bool, RemoteTaskError> {
+        let (replicas, id, config) = (&self.replicas, draft.log_state.id, &draft.log_state.config);
         let now = replicas.node.now().tick;
-        let writes_anew = match config.compact {
+        let may_rewrite = match config.compact {
             true => replicas.node.state().settings.broker.cleaner_enable,
-            false => config.tiering.is_some_and(|tiering| tiering.copies),
+            false => config.tiering.is_some_and(|tiering| tiering.copy_enabled),
         };
-        let compacts = config.compact;
+        let is_compacted = config.compact;
         let (mut is_due, mut pass) = (false, None);
-        self.with_diary(id, |diary| {
-            is_due = writes_anew && now >= diary.compacts_at;
+        self.with_task_state(id, |task_state| {
+            is_due = may_rewrite && now >= task_state.next_compaction_at;
             if is_due {
                 // Unless it ends well.
-                diary.compacts_at = now + COMPACT_EVERY;
-                pass = diary.pass.take().filter(|_| compacts);
+                task_state.next_compaction_at = now + COMPACTION_CHECK_INTERVAL;
+                pass = task_state.pass.take().filter(|_| is_compacted);
             }
         });
         if !is_due {
@@ -357,48 +379,55 @@ impl RemoteLogManager {
         let mut pass = match pass {
             Some(pass) => pass,
             None => {
-                let Ok(turn) = Arc::clone(&self.tiers.passes).try_acquire_owned() else {
-                    self.with_diary(id, |diary| diary.compacts_at = now + PASS_LOOK);
+                let Ok(permit) = Arc::clone(&self.tiers.compaction_permit).try_acquire_owned()
+                else {
+                    self.with_task_state(id, |task_state| {
+                        task_state.next_compaction_at = now + COMPACTION_PERMIT_RETRY
+                    });
                     return Ok(false);
                 };
-                let Some(plan) = draft.compaction().await? else { return Ok(false) };
+                let Some(plan) = draft.plan_compaction().await? else { return Ok(false) };
                 let bytes_max = replicas.logs.cleaner_bytes_max();
                 let job =
                     partition.borrow().remote_compaction_job(plan, self.replicas.now(), bytes_max);
                 // The plan is about the draft, whose chunks may have been opened for it.
-                Pass::new(job, turn, draft.has_changed)
+                CompactionPass::new(job, permit, draft.has_changed)
             }
         };
-        let moved = draft.compact(&mut pass).await?;
+        let processed_bytes = draft.compact(&mut pass).await?;
         // What becomes one does so in one step.
-        let goes_on = moved.is_some() && !pass.plan().keeps_all;
+        let has_more = processed_bytes.is_some() && !pass.plan().merge_only;
         let rate = replicas.node.state().settings.broker.cleaner_bytes_per_second;
-        let pause = moved.map_or(LOOK, |bytes| {
+        let delay = processed_bytes.map_or(POLL_INTERVAL, |bytes| {
             Duration::try_from_secs_f64(bytes as f64 / rate).unwrap_or_default()
         });
-        let next = replicas.node.now().after(pause);
-        self.with_diary(id, |diary| {
-            diary.pass = goes_on.then_some(pass);
-            diary.compacts_at = next;
+        let next = replicas.node.now().after(delay);
+        self.with_task_state(id, |task_state| {
+            task_state.pass = has_more.then_some(pass);
+            task_state.next_compaction_at = next;
         });
         Ok(true)
     }
 
     /// What a turn begins with; nothing if this broker does not lead any more, or the bucket is nobody's yet.
-    fn facts(&self, partition: &PartitionRef) -> Result<Option<(Facts, Option<CopyJob>)>, Undone> {
+    fn capture_log_state(
+        &self,
+        partition: &PartitionRef,
+    ) -> Result<Option<(LogSnapshot, Option<CopyJob>)>, RemoteTaskError> {
         let (replicas, now) = (&self.replicas, self.replicas.now());
         let partition = partition.borrow();
         let state = replicas.node.state();
-        let known = state.image.topic_by_id(partition.id().topic);
-        let known = known.and_then(|topic| topic.tiers.get(&partition.id().index));
-        let leads = partition.is_leader() && replicas.membership.may_lead(now);
-        if !leads || known != partition.tier().as_ref() {
+        let committed = state.image.topic_by_id(partition.id().topic);
+        let committed =
+            committed.and_then(|topic| topic.manifest_pointers.get(&partition.id().index));
+        let is_leader = partition.is_leader() && replicas.membership.may_lead(now);
+        if !is_leader || committed != partition.tier().as_ref() {
             return Ok(None);
         }
-        state.image.check_tiers()?;
-        if state.image.life().is_none() {
+        state.image.check_tiered_storage()?;
+        if state.image.incarnation().is_none() {
             return Ok(None);
         }
-        Ok(Some((Facts::of(&partition), partition.upload_job(now))))
+        Ok(Some((LogSnapshot::capture(&partition), partition.upload_job(now))))
     }
 }

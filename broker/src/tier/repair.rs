@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use engine::Offset;
-use engine::tier::{Entry, ObjectName, Stored};
+use engine::tier::{ManifestEntry, ObjectName, RemoteSegment};
 use storage::ReadError;
 use world::bucket::BucketError;
 
-use super::draft::{Draft, Undone};
 use super::key;
+use super::manifest_draft::{ManifestDraft, RemoteTaskError};
 use crate::ids::PartitionId;
 use crate::partition::PartitionRef;
 
@@ -18,10 +18,10 @@ const PENDING_MAX: usize = 10_000;
 
 /// The damaged segments that wait for their partition's next upload round.
 #[derive(Default)]
-pub(super) struct Repairs(Mutex<BTreeMap<(PartitionId, Offset), Stored>>);
+pub(super) struct Repairs(Mutex<BTreeMap<(PartitionId, Offset), RemoteSegment>>);
 
 impl Repairs {
-    pub(super) fn request(&self, id: PartitionId, damaged: Stored) {
+    pub(super) fn request(&self, id: PartitionId, damaged: RemoteSegment) {
         let mut pending = self.pending();
         if pending.len() < PENDING_MAX {
             pending.insert((id, damaged.base), damaged);
@@ -29,24 +29,24 @@ impl Repairs {
     }
 
     /// The oldest one of a partition, which local retention deletes first.
-    pub(super) fn next(&self, id: PartitionId) -> Option<Stored> {
+    pub(super) fn next(&self, id: PartitionId) -> Option<RemoteSegment> {
         self.pending().range((id, 0)..(id, Offset::MAX)).next().map(|(_, stored)| *stored)
     }
 
-    fn pending(&self) -> MutexGuard<'_, BTreeMap<(PartitionId, Offset), Stored>> {
+    fn pending(&self) -> MutexGuard<'_, BTreeMap<(PartitionId, Offset), RemoteSegment>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Draft<'_> {
+impl ManifestDraft<'_> {
     /// Replaces a damaged segment. It stays pending until a later round finds it replaced, or it cannot be repaired.
     pub(super) async fn repair(
         &mut self,
         partition: &PartitionRef,
-        damaged: Stored,
-    ) -> Result<(), Undone> {
+        damaged: RemoteSegment,
+    ) -> Result<(), RemoteTaskError> {
         if !self.upload_again(partition, damaged).await? {
-            self.tiers.repairs.pending().remove(&(self.facts.id, damaged.base));
+            self.tiers.repairs.pending().remove(&(self.log_state.id, damaged.base));
         }
         Ok(())
     }
@@ -54,29 +54,31 @@ impl Draft<'_> {
     async fn upload_again(
         &mut self,
         partition: &PartitionRef,
-        damaged: Stored,
-    ) -> Result<bool, Undone> {
-        let (tiers, id, Stored { base: from, end: to, .. }) = (self.tiers, self.facts.id, damaged);
+        damaged: RemoteSegment,
+    ) -> Result<bool, RemoteTaskError> {
+        let (tiers, id, RemoteSegment { base: from, end: to, .. }) =
+            (self.tiers, self.log_state.id, damaged);
         let name = partition.borrow().name().clone();
-        let job = partition.borrow().reupload_job(from..to, self.manifest.cleaned());
+        let job = partition.borrow().reupload_job(from..to, self.manifest.cleaned_offset());
         let Some(job) = job else { return Ok(false) };
         while let Some(chunk) = self.manifest.last_chunk().filter(|chunk| chunk.end > from) {
             let object = tiers.requests.get(key(id, &chunk.name())).await;
             if matches!(object, Err(BucketError::NotFound(_))) {
                 return Ok(false);
             }
-            self.manifest.open_last(&object?.bytes, tiers.clock.wall_ms())?;
+            self.manifest.expand_last_chunk(&object?.bytes, tiers.clock.wall_ms())?;
             self.has_changed = true;
         }
-        if !matches!(self.manifest.find(from), Some(Entry::Segment(current)) if *current == damaged)
+        if !matches!(self.manifest.find(from), Some(ManifestEntry::Segment(current)) if *current == damaged)
         {
             return Ok(false);
         }
-        let object = ObjectName { epoch: self.facts.epoch, id: tiers.new_id(), ..damaged.name() };
-        self.made.push(object);
+        let object =
+            ObjectName { epoch: self.log_state.epoch, id: tiers.new_id(), ..damaged.name() };
+        self.written_objects.push(object);
         let stored = match tiers.upload(key(id, &object), job).await? {
-            Ok(job) => job.stored(object.epoch, object.id),
-            Err(error @ ReadError::Gone(_)) => return Err(error.into()),
+            Ok(job) => job.manifest_entry(object.epoch, object.id),
+            Err(error @ ReadError::SegmentChanged(_)) => return Err(error.into()),
             Err(error) => {
                 tracing::error!(partition = %name, from, to, %error, "cannot upload a damaged segment again");
                 return Ok(false);

@@ -15,49 +15,55 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use engine::metadata::{Image, Remains, RestoredTopic};
-use engine::tier::{Entry, Manifest, Tier, partition_prefix};
+use engine::metadata::{Image, RestoreSource, RestoredTopic};
+use engine::tier::{Manifest, ManifestEntry, ManifestPointer, partition_prefix};
 use engine::{BrokerId, Offset, TopicId};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use world::Bucket;
 use world::bucket::BucketError;
 
-use super::read::Unread;
-use super::{Tiers, key, owner};
+use super::read::RemoteReadError;
+use super::{TieredStorage, key, owner};
 use crate::controller::ActiveController;
 use crate::data_dir;
 use crate::ids::PartitionId;
 use crate::metadata::State;
 
 /// How often a new cluster looks whether it can begin.
-const LOOK: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// So long it waits for brokers that are not there, before partitions have fewer replicas than they had.
-const PATIENCE: Duration = Duration::from_secs(600);
+const BROKER_WAIT_TIMEOUT: Duration = Duration::from_secs(600);
 /// Partitions that are looked for at the same time.
-const AT_ONCE: usize = 16;
+const MAX_CONCURRENT_LOOKUPS: usize = 16;
 /// How often a read-only copy looks for a newer state: as often as one may be written.
-const FOLLOW: Duration = Duration::from_secs(60);
+const REFRESH_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Makes a new cluster go on with what is in its bucket, if it is to.
-pub(crate) async fn restore(tiers: Arc<Tiers>, active: Arc<ActiveController>) {
-    let (began, mut told) = (active.node.now().tick, String::new());
+pub(crate) async fn restore(tiers: Arc<TieredStorage>, active_controller: Arc<ActiveController>) {
+    let (started_at, mut last_error) = (active_controller.node.now().tick, String::new());
     loop {
-        active.node.world.clock.sleep(LOOK).await;
-        let state = active.node.state();
+        active_controller.node.world.clock.sleep(POLL_INTERVAL).await;
+        let state = active_controller.node.state();
         let controller = state.controller();
         if !controller.awaits_restore() {
             return;
         }
-        let is_patient = active.node.now().tick < began + PATIENCE;
-        if !active.node.leadership().is_me || (is_patient && !all_there(&state)) {
+        let may_wait = active_controller.node.now().tick < started_at + BROKER_WAIT_TIMEOUT;
+        if !active_controller.node.leadership().is_active
+            || (may_wait && !all_voters_active(&state))
+        {
             // Who leads tells why nothing happens.
-            tiers.hold_back(None);
+            tiers.set_fence(None);
             continue;
         }
-        match tiers.begin_anew(&active, is_patient).await {
-            Ok(topics) => topics.iter().for_each(tell),
-            Err(why) => {
-                complain(&tiers, &mut told, format!("cannot restore the cluster: {why}"));
+        match tiers.try_restore(&active_controller, may_wait).await {
+            Ok(topics) => topics.iter().for_each(log_restored_topic),
+            Err(error) => {
+                report_error(
+                    &tiers,
+                    &mut last_error,
+                    format!("cannot restore the cluster: {error}"),
+                );
             }
         }
     }
@@ -65,36 +71,47 @@ pub(crate) async fn restore(tiers: Arc<Tiers>, active: Arc<ActiveController>) {
 
 /// Makes a new cluster a read-only copy of what another one has in its bucket, if it is to be one, and follows that for
 /// ever.
-pub(crate) async fn mirror(tiers: Arc<Tiers>, active: Arc<ActiveController>) {
-    let began = active.node.now().tick;
-    let (mut is_begun, mut told, mut shown) = (false, String::new(), (0, 0));
+pub(crate) async fn run_read_only_copy(
+    tiers: Arc<TieredStorage>,
+    active_controller: Arc<ActiveController>,
+) {
+    let started_at = active_controller.node.now().tick;
+    let (mut is_started, mut last_error, mut last_applied) = (false, String::new(), (0, 0));
     loop {
-        active.node.world.clock.sleep(if is_begun { FOLLOW } else { LOOK }).await;
-        let (leads, state) = (active.node.leadership().is_me, active.node.state());
+        active_controller
+            .node
+            .world
+            .clock
+            .sleep(if is_started { REFRESH_INTERVAL } else { POLL_INTERVAL })
+            .await;
+        let (is_active, state) =
+            (active_controller.node.leadership().is_active, active_controller.node.state());
         let controller = state.controller();
-        if !state.image.is_copy() && !controller.awaits_restore() {
+        if !state.image.is_read_only_copy() && !controller.awaits_restore() {
             // Others may not have heard yet that it is one.
-            if leads {
+            if is_active {
                 return;
             }
             continue;
         }
-        is_begun = state.image.is_copy();
-        let waits = !is_begun && active.node.now().tick < began + PATIENCE && !all_there(&state);
-        if !leads || waits {
-            tiers.hold_back(None);
+        is_started = state.image.is_read_only_copy();
+        let must_wait = !is_started
+            && active_controller.node.now().tick < started_at + BROKER_WAIT_TIMEOUT
+            && !all_voters_active(&state);
+        if !is_active || must_wait {
+            tiers.set_fence(None);
             continue;
         }
-        match tiers.show(&active, &mut shown).await {
+        match tiers.refresh_copy(&active_controller, &mut last_applied).await {
             Ok(()) => {
-                tiers.hold_back(None);
-                told.clear();
+                tiers.set_fence(None);
+                last_error.clear();
             }
-            Err(why) => {
-                complain(
+            Err(error) => {
+                report_error(
                     &tiers,
-                    &mut told,
-                    format!("cannot refresh the read-only copy from the bucket: {why}"),
+                    &mut last_error,
+                    format!("cannot refresh the read-only copy from the bucket: {error}"),
                 );
             }
         }
@@ -102,20 +119,20 @@ pub(crate) async fn mirror(tiers: Arc<Tiers>, active: Arc<ActiveController>) {
 }
 
 /// Has everybody who asks know why, and the log once.
-fn complain(tiers: &Tiers, told: &mut String, why: String) {
-    if why != *told {
-        tracing::warn!("{why}");
+fn report_error(tiers: &TieredStorage, last_error: &mut String, error: String) {
+    if error != *last_error {
+        tracing::warn!("{error}");
     }
-    tiers.hold_back(Some(why.clone()));
-    *told = why;
+    tiers.set_fence(Some(error.clone()));
+    *last_error = error;
 }
 
-fn all_there(state: &State) -> bool {
+fn all_voters_active(state: &State) -> bool {
     let mut voters = state.settings.broker.controller_quorum_voters.iter();
     voters.all(|voter| state.image.is_active(BrokerId(voter.id)))
 }
 
-fn tell(topic: &RestoredTopic) {
+fn log_restored_topic(topic: &RestoredTopic) {
     let RestoredTopic { name, offsets, replicas_missing } = topic;
     let offsets = offsets.iter().enumerate().map(|(index, offsets)| match offsets.is_empty() {
         true => format!("{index}: none"),
@@ -133,7 +150,7 @@ fn tell(topic: &RestoredTopic) {
 }
 
 /// The id that a new cluster is to have, if it goes on with an earlier one.
-pub(crate) async fn former_cluster_id(
+pub(crate) async fn cluster_id_to_restore(
     world: &world::World,
     data_dir: &Path,
     bucket: Option<&dyn Bucket>,
@@ -144,71 +161,84 @@ pub(crate) async fn former_cluster_id(
     }
 }
 
-impl Tiers {
+impl TieredStorage {
     /// Goes on with what is there, if it can; says what has come back, or in words why nothing has.
-    async fn begin_anew(
+    async fn try_restore(
         self: &Arc<Self>,
-        active: &ActiveController,
-        is_patient: bool,
+        active_controller: &ActiveController,
+        may_wait: bool,
     ) -> Result<Vec<RestoredTopic>, String> {
-        let before = self.newest_state(&active.node).await?.image;
+        let snapshot = self.newest_snapshot(&active_controller.node).await?.image;
         let missing = {
-            let state = active.node.state();
+            let state = active_controller.node.state();
             let controller = state.controller();
-            controller.brokers_missing(&before)
+            controller.brokers_missing(&snapshot)
         };
-        if missing > 0 && is_patient {
-            let minutes = PATIENCE.as_secs() / 60;
+        if missing > 0 && may_wait {
+            let minutes = BROKER_WAIT_TIMEOUT.as_secs() / 60;
             return Err(format!(
                 "{missing} more brokers are needed for the original replication factor; hint: \
                  start them, or the restore continues with fewer replicas {minutes} minutes after \
                  startup"
             ));
         }
-        let life = self.take_over(&active.node, before.life()).await;
-        let life = life.map_err(|error| error.to_string())?;
+        let incarnation = self.take_over(&active_controller.node, snapshot.incarnation()).await;
+        let incarnation = incarnation.map_err(|error| error.to_string())?;
         // The former owner may have written until now.
-        let image = self.newest_state(&active.node).await?.image;
-        let tiers = self.newest_of_all(&image).await.map_err(|error| error.to_string())?;
-        let remains = Remains { image, tiers };
-        let decided =
-            active.control.decide(move |controller| controller.restore(&remains, life)).await;
-        decided.map_err(|error| error.to_string())?.map_err(|error| error.to_string())
+        let image = self.newest_snapshot(&active_controller.node).await?.image;
+        let tiers = self.newest_pointers(&image).await.map_err(|error| error.to_string())?;
+        let source = RestoreSource { image, manifest_pointers: tiers };
+        let result = active_controller
+            .control
+            .decide(move |controller| controller.restore(&source, incarnation))
+            .await;
+        result.map_err(|error| error.to_string())?.map_err(|error| error.to_string())
     }
 
     /// Brings a read-only copy up to date; says in words why it cannot. `shown` is the life and the version of the last
     /// state: a store may list an older one after that.
-    async fn show(&self, active: &ActiveController, shown: &mut (u64, u64)) -> Result<(), String> {
-        let State { image: of, version, .. } = self.newest_state(&active.node).await?;
-        let newest = (of.life().map_or(0, |life| life.number), version);
-        if newest < *shown {
+    async fn refresh_copy(
+        &self,
+        active_controller: &ActiveController,
+        last_applied: &mut (u64, u64),
+    ) -> Result<(), String> {
+        let State { image: source, version, .. } =
+            self.newest_snapshot(&active_controller.node).await?;
+        let newest = (source.incarnation().map_or(0, |incarnation| incarnation.number), version);
+        if newest < *last_applied {
             return Ok(());
         }
-        let decided = active.control.decide(move |controller| controller.mirror(&of)).await;
-        decided.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?;
-        *shown = newest;
+        let result = active_controller
+            .control
+            .decide(move |controller| controller.sync_read_only_copy(&source))
+            .await;
+        result.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?;
+        *last_applied = newest;
         Ok(())
     }
 
-    async fn newest_of_all(
+    async fn newest_pointers(
         self: &Arc<Self>,
         image: &Image,
-    ) -> Result<BTreeMap<(TopicId, i32), Tier>, Unread> {
+    ) -> Result<BTreeMap<(TopicId, i32), ManifestPointer>, RemoteReadError> {
         let partitions = image.topics().flat_map(|topic| {
             (0..).zip(&topic.partitions).map(move |(index, _)| {
-                (PartitionId { topic: topic.id, index }, topic.tiers.get(&index).copied())
+                (
+                    PartitionId { topic: topic.id, index },
+                    topic.manifest_pointers.get(&index).copied(),
+                )
             })
         });
-        let looks = partitions.map(|(id, known)| async move {
-            let newest = self.newest(id, known).await?;
-            if let (None, Some(known)) = (newest, known) {
-                self.confirm_loss(image, id, &known).await?;
+        let lookups = partitions.map(|(id, known_pointer)| async move {
+            let newest = self.newest_pointer(id, known_pointer).await?;
+            if let (None, Some(known_pointer)) = (newest, known_pointer) {
+                self.confirm_loss(image, id, &known_pointer).await?;
             }
-            Ok::<_, Unread>(newest.map(|tier| ((id.topic, id.index), tier)))
+            Ok::<_, RemoteReadError>(newest.map(|tier| ((id.topic, id.index), tier)))
         });
-        let found = stream::iter(looks).buffer_unordered(AT_ONCE);
-        let found: Vec<Option<((TopicId, i32), Tier)>> = found.try_collect().await?;
-        Ok(found.into_iter().flatten().collect())
+        let results = stream::iter(lookups).buffer_unordered(MAX_CONCURRENT_LOOKUPS);
+        let results: Vec<Option<((TopicId, i32), ManifestPointer)>> = results.try_collect().await?;
+        Ok(results.into_iter().flatten().collect())
     }
 
     /// Stops a restore at a partition that was uploaded and has no usable manifest, until the user confirms the loss.
@@ -216,7 +246,7 @@ impl Tiers {
         &self,
         image: &Image,
         id: PartitionId,
-        known: &Tier,
+        known_pointer: &ManifestPointer,
     ) -> Result<(), BucketError> {
         let marker = format!("{}lost", partition_prefix(id.topic, id.index));
         let topic = image.topic_by_id(id.topic).map_or("", |topic| &topic.name);
@@ -226,49 +256,54 @@ impl Tiers {
                  the object {}, or create an object named {marker} to restore the partition empty \
                  and delete its remaining objects (both names are relative to klamm.tier.bucket)",
                 id.index,
-                known.end,
-                key(id, &known.name())
+                known_pointer.end,
+                key(id, &known_pointer.name())
             ))),
-            found => found.map(drop),
+            result => result.map(drop),
         }
     }
 
     /// The pointer to the newest manifest of a partition that is whole; `known` is the one that the state had.
-    pub(super) async fn newest(
+    pub(super) async fn newest_pointer(
         self: &Arc<Self>,
         id: PartitionId,
-        known: Option<Tier>,
-    ) -> Result<Option<Tier>, Unread> {
-        let listed = self.manifests(id).await?;
+        known_pointer: Option<ManifestPointer>,
+    ) -> Result<Option<ManifestPointer>, RemoteReadError> {
+        let listed = self.list_manifests(id).await?;
         // A listing that omits a manifest that exists may omit newer ones too.
-        if let Some(name) = known.map(|known| known.name()).filter(|name| !listed.contains(name))
-            && self.found(id, &name).await?.is_some()
+        if let Some(name) = known_pointer
+            .map(|known_pointer| known_pointer.name())
+            .filter(|name| !listed.contains(name))
+            && self.read_manifest(id, &name).await?.is_some()
         {
-            let why = format!(
+            let error = format!(
                 "the store's listing omits {}, which exists; hint: on a versioned bucket, remove \
                  expired delete markers",
                 key(id, &name)
             );
-            return Err(BucketError::Refused(why).into());
+            return Err(BucketError::Refused(error).into());
         }
         for name in listed {
-            if let Some(known) = known.filter(|known| known.name() == name) {
-                return Ok(Some(known));
+            if let Some(known_pointer) =
+                known_pointer.filter(|known_pointer| known_pointer.name() == name)
+            {
+                return Ok(Some(known_pointer));
             }
-            let Some(manifest) = self.found(id, &name).await? else { continue };
+            let Some(manifest) = self.read_manifest(id, &name).await? else { continue };
             let (manifest, start) = (Arc::new(manifest), name.base);
             let end = manifest.end().unwrap_or(start).max(start);
             // What the state knew of was there, and who replaces it writes first.
-            let from = known.map_or(start, |known| known.end).max(start);
+            let from = known_pointer.map_or(start, |known_pointer| known_pointer.end).max(start);
             let from = if from <= end { from } else { start };
-            if self.has_all(id, &manifest, &(from..end)).await?
-                && self.has_rewritten(id, &manifest, known, from).await?
+            if self.has_all_segments(id, &manifest, &(from..end)).await?
+                && self.has_rewritten_segments(id, &manifest, known_pointer, from).await?
             {
-                return Ok(Some(Tier {
+                return Ok(Some(ManifestPointer {
                     start,
                     end,
-                    cleaned: manifest.cleaned(),
-                    generation: known.map_or(0, |known| known.generation) + 1,
+                    cleaned_offset: manifest.cleaned_offset(),
+                    generation: known_pointer.map_or(0, |known_pointer| known_pointer.generation)
+                        + 1,
                     epoch: name.epoch,
                     manifest: name.id,
                     // What was read is written as it was.
@@ -281,19 +316,19 @@ impl Tiers {
 
     /// Whether the segments before an offset are there that compaction has written after the `known` manifest. One that
     /// never came to count outlives them: it is younger, and objects are removed by their age.
-    async fn has_rewritten(
+    async fn has_rewritten_segments(
         self: &Arc<Self>,
         id: PartitionId,
         manifest: &Arc<Manifest>,
-        known: Option<Tier>,
+        known_pointer: Option<ManifestPointer>,
         before: Offset,
-    ) -> Result<bool, Unread> {
-        let Some(known) = known else { return Ok(true) };
+    ) -> Result<bool, RemoteReadError> {
+        let Some(known_pointer) = known_pointer else { return Ok(true) };
         for entry in manifest.newest_first() {
-            if let Entry::Segment(it) = entry
-                && it.base < before
-                && (it.epoch, it.id) > (known.epoch, known.manifest)
-                && !self.has_all(id, manifest, &(it.base..it.end)).await?
+            if let ManifestEntry::Segment(segment) = entry
+                && segment.base < before
+                && (segment.epoch, segment.id) > (known_pointer.epoch, known_pointer.manifest)
+                && !self.has_all_segments(id, manifest, &(segment.base..segment.end)).await?
             {
                 return Ok(false);
             }

@@ -10,19 +10,19 @@ use world::bucket::{BucketError, Upload};
 use world::clock::Clock;
 use world::tasks::{Pool, blocking};
 
-use super::Tiers;
-use super::requests::{Right, in_time};
+use super::TieredStorage;
+use super::requests::{BucketOperation, with_timeout};
 
 /// MiB of all segments that are on their way at the same time.
-pub(super) const ROOM_MIB: usize = 24;
+pub(super) const IN_FLIGHT_MIB_MAX: usize = 24;
 /// MiB of a part.
 pub(super) const PART_MIB: u32 = 8;
 const PART_BYTES: usize = (PART_MIB as usize) << 20;
 /// How often a part is sent before the whole copy is given up, and the first pause between.
-const ATTEMPTS: u32 = 5;
-const PAUSE: Duration = Duration::from_millis(200);
+const PART_ATTEMPTS: u32 = 5;
+const INITIAL_BACKOFF: Duration = Duration::from_millis(200);
 
-impl Tiers {
+impl TieredStorage {
     /// Copies a segment; gives the job back, which knows by then what was copied, or why it could not read on.
     ///
     /// # Errors
@@ -36,43 +36,49 @@ impl Tiers {
         let work = move |bucket: &Arc<dyn world::Bucket>| -> world::clock::LocalFuture<_> {
             let mut upload = bucket.upload(&key);
             Box::pin(async move {
-                let sent = tiers.send(&mut *upload, job).await;
-                if !matches!(sent, Ok(Ok(_))) {
-                    give_up(&*tiers.clock, &mut *upload).await;
+                let result = tiers.send_parts(&mut *upload, job).await;
+                if !matches!(result, Ok(Ok(_))) {
+                    abort_upload(&*tiers.clock, &mut *upload).await;
                 }
-                sent
+                result
             })
         };
-        self.requests.carry_out(Right::Upload, 1, work).await
+        self.requests.execute(BucketOperation::Upload, 1, work).await
     }
 
-    async fn send(
+    async fn send_parts(
         &self,
         upload: &mut dyn Upload,
         mut job: CopyJob,
     ) -> Result<Result<CopyJob, ReadError>, BucketError> {
         // With the first part that is not the last one, the upload is begun, and that one is to come.
-        let mut requests = 3;
+        let mut request_count = 3;
         loop {
-            let _room =
-                self.room.acquire_many(PART_MIB).await.expect("the semaphore is never closed");
+            let _permits = self
+                .transfer_permits
+                .acquire_many(PART_MIB)
+                .await
+                .expect("the semaphore is never closed");
             let read = move || {
-                let part = job.part(PART_BYTES);
+                let part = job.next_part(PART_BYTES);
                 (job, part)
             };
-            let (same, part) = blocking(&*self.tasks, Pool::Files, read).await;
-            job = same;
+            let (returned_job, part) = blocking(&*self.tasks, Pool::Files, read).await;
+            job = returned_job;
             let part = match part {
                 Ok(part) => part.unwrap_or_default(),
                 Err(error) => return Ok(Err(error)),
             };
             let is_last = part.len() < PART_BYTES;
             if !is_last {
-                self.requests.count_more(Right::Upload, std::mem::replace(&mut requests, 1));
+                self.requests.count_requests(
+                    BucketOperation::Upload,
+                    std::mem::replace(&mut request_count, 1),
+                );
             }
-            self.rates.copy.admit(&*self.clock, part.len() as u64).await;
+            self.rates.upload.acquire(&*self.clock, part.len() as u64).await;
             send_part(&*self.clock, upload, &part, is_last).await?;
-            self.figures.copied.add(part.len() as u64);
+            self.metrics.uploaded_bytes.add(part.len() as u64);
             if is_last {
                 return Ok(Ok(job));
             }
@@ -81,8 +87,8 @@ impl Tiers {
 }
 
 /// Ends an upload that has failed. The next try begins anew, and what this one has sent would take room for a day.
-async fn give_up(clock: &dyn Clock, upload: &mut dyn Upload) {
-    if let Err(error) = in_time(clock, 0, upload.abort()).await {
+async fn abort_upload(clock: &dyn Clock, upload: &mut dyn Upload) {
+    if let Err(error) = with_timeout(clock, 0, upload.abort()).await {
         tracing::debug!(%error, "cannot abort a multipart upload");
     }
 }
@@ -94,20 +100,20 @@ async fn send_part(
     part: &Bytes,
     is_last: bool,
 ) -> Result<(), BucketError> {
-    let (mut pause, mut left) = (PAUSE, ATTEMPTS);
+    let (mut backoff, mut attempts_left) = (INITIAL_BACKOFF, PART_ATTEMPTS);
     loop {
-        let sent = match is_last {
+        let request = match is_last {
             true => upload.finish(part.clone()),
-            false => upload.add(part.clone()),
+            false => upload.add_part(part.clone()),
         };
-        left -= 1;
-        match in_time(clock, part.len() as u64, sent).await {
-            Err(BucketError::Unavailable(why)) if left > 0 => {
-                tracing::debug!(why, "retrying the upload of a segment part");
-                clock.sleep(pause).await;
-                pause *= 2;
+        attempts_left -= 1;
+        match with_timeout(clock, part.len() as u64, request).await {
+            Err(BucketError::Unavailable(error)) if attempts_left > 0 => {
+                tracing::debug!(why = error, "retrying the upload of a segment part");
+                clock.sleep(backoff).await;
+                backoff *= 2;
             }
-            done => return done,
+            result => return result,
         }
     }
 }

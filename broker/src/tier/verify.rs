@@ -6,14 +6,14 @@ use std::sync::Arc;
 use bytes::Bytes;
 use engine::Offset;
 use engine::log::Epochs;
-use engine::tier::{ObjectName, Stored, Tier};
-use storage::Inspection;
+use engine::tier::{ManifestPointer, ObjectName, RemoteSegment};
+use storage::SegmentInspector;
 use wire::record::batch::Crc32c;
 use world::bucket::BucketError;
 
-use super::read::Unread;
+use super::read::RemoteReadError;
 use super::upload::PART_MIB;
-use super::{Tiers, key};
+use super::{TieredStorage, key};
 use crate::ids::PartitionId;
 
 /// What is read at once.
@@ -21,7 +21,7 @@ const PART_BYTES: u64 = (PART_MIB as u64) << 20;
 
 /// What a look at a segment has shown.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Verified {
+pub(crate) struct VerifyResult {
     /// Where it ends.
     pub(crate) end: Offset,
     /// Bytes of its object.
@@ -30,7 +30,7 @@ pub(crate) struct Verified {
     pub(crate) damage: Option<String>,
 }
 
-impl Tiers {
+impl TieredStorage {
     /// Reads the object of the segment that has `from`, or of the next one behind it, and compares it with what is
     /// known of it. Gives nothing if there is none.
     ///
@@ -39,30 +39,30 @@ impl Tiers {
     pub(crate) async fn verify(
         self: &Arc<Self>,
         id: PartitionId,
-        tier: Tier,
+        tier: ManifestPointer,
         from: Offset,
-    ) -> Result<Option<Verified>, Unread> {
+    ) -> Result<Option<VerifyResult>, RemoteReadError> {
         let find = move |tiers: &Arc<Self>| {
             let manifest = tiers.manifest(id, &tier)?;
-            tiers.find(id, &manifest, from, i64::MIN)
+            tiers.find_segment(id, &manifest, from, i64::MIN)
         };
-        let Some(stored) = self.settle(find).await? else { return Ok(None) };
-        let damage = self.damage_of(id, &stored).await?;
+        let Some(meta) = self.retry_until_loaded(find).await? else { return Ok(None) };
+        let damage = self.check_segment(id, &meta).await?;
         if damage.is_some() {
-            self.repairs.request(id, stored);
+            self.repairs.request(id, meta);
         }
-        let bytes = stored.log_bytes + u64::from(stored.notes_bytes);
-        Ok(Some(Verified { end: stored.end, bytes, damage }))
+        let bytes = meta.log_bytes + u64::from(meta.index_bytes);
+        Ok(Some(VerifyResult { end: meta.end, bytes, damage }))
     }
 
     /// Reads a new object back, before the copy from which it was made may be deleted.
     pub(super) async fn confirm_upload(
         &self,
         id: PartitionId,
-        stored: &Stored,
+        meta: &RemoteSegment,
     ) -> Result<(), BucketError> {
         if self.verifies_uploads
-            && let Some(damage) = self.damage_of(id, stored).await?
+            && let Some(damage) = self.check_segment(id, meta).await?
         {
             return Err(BucketError::Unavailable(format!(
                 "the store did not keep an upload: {damage}"
@@ -72,12 +72,12 @@ impl Tiers {
     }
 
     /// Reads a segment's object, and says what is wrong with it.
-    pub(super) async fn damage_of(
+    pub(super) async fn check_segment(
         &self,
         id: PartitionId,
-        stored: &Stored,
+        meta: &RemoteSegment,
     ) -> Result<Option<String>, BucketError> {
-        match self.read_whole(id, stored, async |_, _| Ok(())).await {
+        match self.read_verified(id, meta, async |_, _| Ok(())).await {
             Ok(()) => Ok(None),
             Err(BucketError::NotFound(damage)) => Ok(Some(damage)),
             Err(error) => Err(error),
@@ -88,36 +88,39 @@ impl Tiers {
     ///
     /// # Errors
     /// [`BucketError::NotFound`] if it is not as it was written: what was taken is not to be used then.
-    pub(super) async fn read_whole<E: From<BucketError>>(
+    pub(super) async fn read_verified<E: From<BucketError>>(
         &self,
         id: PartitionId,
-        stored: &Stored,
-        mut take: impl AsyncFnMut(Bytes, u64) -> Result<(), E>,
+        meta: &RemoteSegment,
+        mut consume: impl AsyncFnMut(Bytes, u64) -> Result<(), E>,
     ) -> Result<(), E> {
-        let size = stored.log_bytes + u64::from(stored.notes_bytes);
-        let name = key(id, &stored.name());
-        let damaged = |what: &str| BucketError::NotFound(format!("{name} {what}"));
-        let (mut at, mut crc) = (0, Crc32c::default());
-        while at < size {
-            let _room =
-                self.room.acquire_many(PART_MIB).await.expect("the semaphore is never closed");
-            let range = at..(at + PART_BYTES).min(size);
-            let wanted = range.end - range.start;
+        let size = meta.log_bytes + u64::from(meta.index_bytes);
+        let name = key(id, &meta.name());
+        let damage_error = |problem: &str| BucketError::NotFound(format!("{name} {problem}"));
+        let (mut position, mut crc) = (0, Crc32c::default());
+        while position < size {
+            let _permits = self
+                .transfer_permits
+                .acquire_many(PART_MIB)
+                .await
+                .expect("the semaphore is never closed");
+            let range = position..(position + PART_BYTES).min(size);
+            let expected_len = range.end - range.start;
             let part = match self.requests.get_range(name.clone(), range).await {
-                Err(BucketError::NotFound(_)) => return Err(damaged("is missing").into()),
+                Err(BucketError::NotFound(_)) => return Err(damage_error("is missing").into()),
                 part => part?,
             };
-            self.figures.read.add(part.len() as u64);
-            if part.len() as u64 != wanted {
-                return Err(damaged(&format!("is shorter than its {size} bytes")).into());
+            self.metrics.read_bytes.add(part.len() as u64);
+            if part.len() as u64 != expected_len {
+                return Err(damage_error(&format!("is shorter than its {size} bytes")).into());
             }
             crc.update(&part);
-            take(part, at).await?;
-            at += wanted;
+            consume(part, position).await?;
+            position += expected_len;
         }
-        match crc.get() == stored.crc {
+        match crc.get() == meta.crc {
             true => Ok(()),
-            false => Err(damaged("does not match its checksum").into()),
+            false => Err(damage_error("does not match its checksum").into()),
         }
     }
 
@@ -128,25 +131,30 @@ impl Tiers {
         id: PartitionId,
         name: &ObjectName,
         epochs: &Epochs,
-    ) -> Result<Option<Stored>, BucketError> {
-        let (mut inspection, mut at) = (Inspection::new(name, epochs.clone()), 0);
+    ) -> Result<Option<RemoteSegment>, BucketError> {
+        let (mut inspection, mut position) = (SegmentInspector::new(name, epochs.clone()), 0);
         loop {
-            let _room =
-                self.room.acquire_many(PART_MIB).await.expect("the semaphore is never closed");
-            let part = match self.requests.get_range(key(id, name), at..at + PART_BYTES).await {
-                // It has ended with the part before.
-                Err(BucketError::NotFound(_)) => Bytes::new(),
-                part => part?,
-            };
+            let _permits = self
+                .transfer_permits
+                .acquire_many(PART_MIB)
+                .await
+                .expect("the semaphore is never closed");
+            let part =
+                match self.requests.get_range(key(id, name), position..position + PART_BYTES).await
+                {
+                    // It has ended with the part before.
+                    Err(BucketError::NotFound(_)) => Bytes::new(),
+                    part => part?,
+                };
             let len = part.len() as u64;
-            self.figures.read.add(len);
-            if !inspection.take(&part) {
+            self.metrics.read_bytes.add(len);
+            if !inspection.feed(&part) {
                 return Ok(None);
             }
             if len < PART_BYTES {
-                return Ok(inspection.stored());
+                return Ok(inspection.finish());
             }
-            at += len;
+            position += len;
         }
     }
 }

@@ -48,7 +48,7 @@ impl Batched for PartitionCheck {
             join_all(transactions.iter().map(|it| add_partitions(&peer.manager, it))).await
         } else {
             let request = AddPartitionsToTxnRequest { transactions, ..Default::default() };
-            peer.ask(&request).await?.results_by_transaction
+            peer.call(&request).await?.results_by_transaction
         };
         let topics = results.iter().flat_map(|it| &it.topic_results);
         let partitions = topics.flat_map(|topic| &topic.results_by_partition);

@@ -42,7 +42,7 @@ impl Peer {
         self.broker == self.manager.replicas.node.id
     }
 
-    pub(super) async fn ask<R: Request>(&self, request: &R) -> Option<R::Response> {
+    pub(super) async fn call<R: Request>(&self, request: &R) -> Option<R::Response> {
         let Self { broker, index, .. } = *self;
         let key =
             ConnectionKey { broker, purpose: Purpose::Transactions, api: Some(R::API_KEY), index };

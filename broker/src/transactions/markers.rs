@@ -46,7 +46,7 @@ impl Batched for PartitionMarker {
             ..Default::default()
         });
         let request = WriteTxnMarkersRequest { markers: markers.collect(), ..Default::default() };
-        let response = peer.ask(&request).await?;
+        let response = peer.call(&request).await?;
         let topics = response.markers.iter().flat_map(|marker| &marker.topics);
         Some(topics.flat_map(|topic| &topic.partitions).map(|it| it.error_code).collect())
     }
@@ -64,7 +64,7 @@ pub(super) async fn complete(manager: Rc<TransactionManager>, term: Term, decisi
             may_grow: false,
         };
         let runtime = manager.coordinator.runtime(term.partition);
-        if runtime.and_then(|runtime| runtime.ask(request)).is_ok() {
+        if runtime.and_then(|runtime| runtime.submit(request)).is_ok() {
             return;
         }
         manager.replicas.node.world.clock.sleep(BACKOFF_MAX).await;
@@ -159,7 +159,7 @@ fn append(
 ) -> Result<BoxFuture<'static, Result<(), ErrorCode>>, ErrorCode> {
     const MOVED: ErrorCode = ErrorCode::NotLeaderOrFollower;
     let replicas = &manager.replicas;
-    replicas.takes_batches(id, Origin::Coordinator, Acks::All).map_err(|error| error.code())?;
+    replicas.check_writable(id, Origin::Coordinator, Acks::All).map_err(|error| error.code())?;
     let partition = replicas.partition(id).map_err(|error| error.code())?;
     partition.borrow().producers().verify_marker(marker).map_err(|error| error.code())?;
     let Marker { producer, commit, coordinator_epoch, .. } = marker;

@@ -17,13 +17,13 @@ use self::add_partitions::PartitionCheck;
 use self::channel::Channel;
 use self::markers::PartitionMarker;
 use self::verification::Verifications;
-use crate::coordinator::{Coordinator, GroupCoordinator, within};
+use crate::coordinator::{Coordinator, GroupCoordinator, with_timeout};
 use crate::errors::KafkaCode;
-use crate::memory::Allowance;
+use crate::memory::MemoryBudget;
 use crate::peer_connections::PeerConnections;
 use crate::replica_manager::ReplicaManager;
 use crate::router::Router;
-use crate::tier::Tiers;
+use crate::tier::TieredStorage;
 
 pub(crate) use self::add_partitions::add_partitions;
 pub(crate) use self::markers::write_marker;
@@ -51,11 +51,11 @@ pub(crate) struct TransactionManager {
 impl TransactionManager {
     pub(crate) fn new(
         replicas: &Rc<ReplicaManager>,
-        tiers: &Arc<Tiers>,
+        tiers: &Arc<TieredStorage>,
         groups: &Rc<GroupCoordinator>,
         peers: &Rc<PeerConnections>,
         (router, coordinators): (Router<Self>, Router<TransactionCoordinator>),
-        memory: Allowance,
+        memory: MemoryBudget,
     ) -> Rc<Self> {
         Rc::new_cyclic(|manager: &Weak<Self>| {
             let manager = Weak::clone(manager);
@@ -104,6 +104,6 @@ impl TransactionManager {
         let may_grow = memory.free() > if is_init { memory.total() / 4 } else { 0 };
         let request = Request { id: Arc::from(id), operation, spare_producer_id, may_grow };
         let reply = self.coordinator.submit(id, request);
-        within(&*node.world.clock, WRITE_TIMEOUT, reply).await.map_err(|error| error.code())
+        with_timeout(&*node.world.clock, WRITE_TIMEOUT, reply).await.map_err(|error| error.code())
     }
 }

@@ -18,7 +18,7 @@ use super::TransactionManager;
 use super::add_partitions::PartitionCheck;
 use crate::coordinator::partition_for;
 use crate::ids::PartitionId;
-use crate::partition::{Acks, Refused};
+use crate::partition::{Acks, AppendRejection};
 
 /// How often an invalidated check is repeated before the client has to retry.
 const ATTEMPTS_MAX: usize = 3;
@@ -86,8 +86,8 @@ impl TransactionManager {
         &self,
         id: PartitionId,
         producer: ProducerEpoch,
-    ) -> Result<bool, Refused> {
-        self.replicas.takes_batches(id, Origin::Coordinator, Acks::Leader)?;
+    ) -> Result<bool, AppendRejection> {
+        self.replicas.check_writable(id, Origin::Coordinator, Acks::Leader)?;
         let partition = self.replicas.partition(id)?;
         let is_open = partition.borrow().producers().is_in_transaction(producer);
         Ok(is_open.map_err(AppendError::from)?)
@@ -98,7 +98,7 @@ impl TransactionManager {
         self: &Rc<Self>,
         id: PartitionId,
         writer: &Writer,
-    ) -> Result<(), Refused> {
+    ) -> Result<(), AppendRejection> {
         let watch = self.verifications.watch((id, writer.producer.id));
         let mut confirmed = None;
         for _ in 0..=ATTEMPTS_MAX {
@@ -108,9 +108,9 @@ impl TransactionManager {
                 known if confirmed == Some(guard) => return known.map(drop),
                 // A hanging transaction fails this one only after the partition is added, so that the abort ends both.
                 Ok(false)
-                | Err(Refused::Append(AppendError::Sequence(SequenceError::OpenTransaction {
-                    ..
-                }))) => {}
+                | Err(AppendRejection::Append(AppendError::Sequence(
+                    SequenceError::OpenTransaction { .. },
+                ))) => {}
                 known => return known.map(drop),
             }
             let coordinator = partition_for(
@@ -118,15 +118,15 @@ impl TransactionManager {
                 TRANSACTION_STATE,
                 &writer.transactional_id,
             )
-            .ok_or(Refused::Unverified(ErrorCode::CoordinatorNotAvailable))?;
+            .ok_or(AppendRejection::Unverified(ErrorCode::CoordinatorNotAvailable))?;
             let check = PartitionCheck(writer.clone(), partition.borrow().name().clone());
             match self.checks.send(self, coordinator, check).await {
                 ErrorCode::None => confirmed = Some(guard),
                 // Another partition in the same request is unknown to the coordinator.
                 ErrorCode::OperationNotAttempted => {}
-                code => return Err(Refused::Unverified(code)),
+                code => return Err(AppendRejection::Unverified(code)),
             }
         }
-        Err(Refused::Unverified(ErrorCode::ConcurrentTransactions))
+        Err(AppendRejection::Unverified(ErrorCode::ConcurrentTransactions))
     }
 }

@@ -9,11 +9,11 @@ use wire::{
     IncrementalAlterConfigsRequest, ListConfigResourcesRequest, PushTelemetryRequest,
 };
 
-use crate::exchange::{Peer, with_broker, with_settings};
+use crate::harness::{TestClient, with_broker, with_settings};
 use crate::metrics::{free_port, scrape};
 
 /// Sets a setting of the subscription `apps`, or deletes it. Returns the error code.
-pub(crate) async fn set(peer: &mut Peer, name: &str, value: Option<&str>) -> i16 {
+pub(crate) async fn set(peer: &mut TestClient, name: &str, value: Option<&str>) -> i16 {
     let config = AlterableConfig {
         name: name.into(),
         config_operation: value.is_none().into(),
@@ -27,7 +27,7 @@ pub(crate) async fn set(peer: &mut Peer, name: &str, value: Option<&str>) -> i16
         ..Default::default()
     }];
     let request = IncrementalAlterConfigsRequest { resources, ..Default::default() };
-    peer.ask_newest(request).await.responses[0].error_code
+    peer.call_latest(request).await.responses[0].error_code
 }
 
 /// An OTLP message with one gauge.
@@ -39,11 +39,11 @@ fn gauge(name: &str, value: f64) -> Vec<u8> {
 }
 
 /// The first push of a new client instance.
-async fn first_push(peer: &mut Peer, codec: Codec, message: &[u8]) -> PushTelemetryRequest {
-    let given = peer.ask_newest(GetTelemetrySubscriptionsRequest::default()).await;
+async fn first_push(peer: &mut TestClient, codec: Codec, message: &[u8]) -> PushTelemetryRequest {
+    let subscription = peer.call_latest(GetTelemetrySubscriptionsRequest::default()).await;
     PushTelemetryRequest {
-        client_instance_id: given.client_instance_id,
-        subscription_id: given.subscription_id,
+        client_instance_id: subscription.client_instance_id,
+        subscription_id: subscription.subscription_id,
         compression_type: codec.bits() as i8,
         metrics: Bytes::copy_from_slice(
             &compress::compress(codec, message).expect("it compresses"),
@@ -52,8 +52,8 @@ async fn first_push(peer: &mut Peer, codec: Codec, message: &[u8]) -> PushTeleme
     }
 }
 
-async fn push(peer: &mut Peer, request: PushTelemetryRequest) -> ErrorCode {
-    ErrorCode::from_number(peer.ask_newest(request).await.error_code).expect("Kafka's")
+async fn push(peer: &mut TestClient, request: PushTelemetryRequest) -> ErrorCode {
+    ErrorCode::from_number(peer.call_latest(request).await.error_code).expect("Kafka's")
 }
 
 #[test]
@@ -63,9 +63,9 @@ fn subscriptions_are_stored_listed_and_matched() {
         assert_eq!(set(peer, "metrics", Some("app.")).await, 0);
         for (selector, requested) in [("client_id=test", 0), ("client_id=test.*", 1)] {
             assert_eq!(set(peer, "match", Some(selector)).await, 0);
-            let given = peer.ask_newest(GetTelemetrySubscriptionsRequest::default()).await;
+            let subscription = peer.call_latest(GetTelemetrySubscriptionsRequest::default()).await;
             assert_eq!(
-                (given.requested_metrics.len(), given.push_interval_ms),
+                (subscription.requested_metrics.len(), subscription.push_interval_ms),
                 (requested, 300_000)
             );
         }
@@ -75,16 +75,16 @@ fn subscriptions_are_stored_listed_and_matched() {
             ..Default::default()
         }];
         let described =
-            peer.ask_newest(DescribeConfigsRequest { resources, ..Default::default() }).await;
+            peer.call_latest(DescribeConfigsRequest { resources, ..Default::default() }).await;
         let sources = described.results[0].configs.iter().map(|it| (&*it.name, it.config_source));
         assert!(sources.eq([("interval.ms", 5), ("match", 7), ("metrics", 7)]));
         for (key, remaining) in [("match", 1), ("metrics", 0)] {
             set(peer, key, None).await;
-            let listed = peer.ask(ListConfigResourcesRequest::default(), 0).await;
+            let listed = peer.call(ListConfigResourcesRequest::default(), 0).await;
             assert_eq!(listed.config_resources.len(), remaining);
-            let offered = peer.ask(wire::ApiVersionsRequest::default(), 0).await.api_keys;
+            let advertised = peer.call(wire::ApiVersionsRequest::default(), 0).await.api_keys;
             assert_eq!(
-                offered.iter().filter(|it| matches!(it.api_key, 71 | 72)).count(),
+                advertised.iter().filter(|it| matches!(it.api_key, 71 | 72)).count(),
                 2 * remaining
             );
         }

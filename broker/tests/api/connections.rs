@@ -9,10 +9,10 @@ use wire::delete_records::request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use wire::fetch::request::{FetchPartition, FetchTopic};
 use wire::{ApiVersionsRequest, DeleteRecordsRequest, FetchRequest, Request, frame};
 
-use crate::exchange::{text, with_broker, with_settings};
+use crate::harness::{text, with_broker, with_settings};
 
 const HOUR_MS: i32 = 3_600_000;
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Sends a request on a connection of its own.
 async fn send<R: Request>(port: u16, request: &R, version: i16) -> TcpStream {
@@ -39,24 +39,24 @@ fn a_long_poll_does_not_outlive_its_client() {
         };
         let mut waiting = send(peer.port, &poll, 4).await;
         // The two are all that there may be.
-        let hello = ApiVersionsRequest::default();
-        let mut refused = send(peer.port, &hello, 0).await;
+        let api_versions = ApiVersionsRequest::default();
+        let mut refused = send(peer.port, &api_versions, 0).await;
         assert_eq!(refused.read(&mut [0]).await.unwrap_or(0), 0, "a third one was let in");
         waiting.shutdown().await.expect("it is open");
         drop(waiting);
-        let let_in = async {
-            while send(peer.port, &hello, 0).await.read_i32().await.is_err() {
+        let accepted = async {
+            while send(peer.port, &api_versions, 0).await.read_i32().await.is_err() {
                 tokio::task::yield_now().await;
             }
         };
         #[expect(clippy::disallowed_methods, reason = "a client waits in real time")]
-        let in_time = tokio::time::timeout(PATIENCE, let_in).await;
-        assert!(in_time.is_ok(), "the connection of a client that has left is still there");
+        let result = tokio::time::timeout(TIMEOUT, accepted).await;
+        assert!(result.is_ok(), "the connection of a client that has left is still there");
     });
 }
 
 #[test]
-fn a_client_that_leaves_while_records_are_deleted_disturbs_nobody() {
+fn disconnect_during_delete_records_does_not_affect_other_clients() {
     const ROUNDS: i64 = 100;
     let delete = |offset| DeleteRecordsRequest {
         topics: vec![DeleteRecordsTopic {
@@ -77,29 +77,29 @@ fn a_client_that_leaves_while_records_are_deleted_disturbs_nobody() {
             tokio::time::sleep(Duration::from_millis(1)).await;
             // What is no frame ends a connection, with all that it waits for.
             leaving.write_all(&[0; 4]).await.expect("it is open");
-            let answer = peer.ask(delete(2 * round + 1), 2).await;
-            let deleted = &answer.topics[0].partitions[0];
+            let response = peer.call(delete(2 * round + 1), 2).await;
+            let deleted = &response.topics[0].partitions[0];
             assert_eq!((deleted.error_code, deleted.low_watermark), (0, 2 * round + 1));
         }
     });
 }
 
 #[test]
-fn a_stop_looks_like_a_failure_to_who_was_never_answered() {
-    let mut left = Vec::new();
+fn shutdown_resets_connections_that_never_got_a_response() {
+    let mut streams = Vec::new();
     with_broker(async |peer| {
         let mut answered = send(peer.port, &ApiVersionsRequest::default(), 0).await;
         let size = answered.read_i32().await.expect("it is answered");
-        let mut answer = vec![0; usize::try_from(size).expect("it has a size")];
-        answered.read_exact(&mut answer).await.expect("all of it comes");
+        let mut response = vec![0; usize::try_from(size).expect("it has a size")];
+        answered.read_exact(&mut response).await.expect("all of it comes");
         let silent = TcpStream::connect(("127.0.0.1", peer.port)).await.expect("it listens");
-        left.extend([answered, silent].map(|stream| stream.into_std().expect("it is open")));
+        streams.extend([answered, silent].map(|stream| stream.into_std().expect("it is open")));
     });
-    let ends = left.into_iter().map(|mut stream| {
+    let read_results = streams.into_iter().map(|mut stream| {
         stream.set_nonblocking(false).expect("it is a socket");
         stream.read(&mut [0]).map_err(|error| error.kind())
     });
-    assert_eq!(ends.collect::<Vec<_>>(), [Ok(0), Err(ErrorKind::ConnectionReset)]);
+    assert_eq!(read_results.collect::<Vec<_>>(), [Ok(0), Err(ErrorKind::ConnectionReset)]);
 }
 
 #[test]
@@ -114,11 +114,11 @@ fn running_time_counts_against_the_request_quota() {
         // A nanosecond per second, which any request exceeds.
         let ops =
             vec![OpData { key: "request_percentage".into(), value: 1e-7, ..Default::default() }];
-        peer.ask_newest(wire::AlterClientQuotasRequest {
+        peer.call_latest(wire::AlterClientQuotasRequest {
             entries: vec![EntryData { entity, ops, ..Default::default() }],
             ..Default::default()
         })
         .await;
-        assert!(peer.ask_newest(wire::MetadataRequest::default()).await.throttle_time_ms > 0);
+        assert!(peer.call_latest(wire::MetadataRequest::default()).await.throttle_time_ms > 0);
     });
 }

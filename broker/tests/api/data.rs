@@ -8,12 +8,12 @@ use wire::{
     MetadataRequest, OffsetForLeaderEpochRequest,
 };
 
-use crate::exchange::{Peer, text, versions, with_broker, with_settings};
+use crate::harness::{TestClient, text, versions, with_broker, with_settings};
 
 const ORDERS: (&str, i32) = ("orders", 0);
 
 #[test]
-fn every_version_of_list_offsets_finds_begin_end_and_times() {
+fn every_version_of_list_offsets_finds_earliest_latest_and_timestamps() {
     with_broker(async |peer| {
         peer.create("orders", 1).await;
         for version in versions::<ListOffsetsRequest>() {
@@ -26,29 +26,33 @@ fn every_version_of_list_offsets_finds_begin_end_and_times() {
         peer.produce("orders", 0, &[2000, 5000, 4000]).await;
         for version in versions::<ListOffsetsRequest>() {
             let epoch = if version >= 4 { 0 } else { -1 };
-            let mut at = async |timestamp| peer.offset(ORDERS, timestamp, version).await;
-            assert_eq!(at(-1).await, (0, -1, 5, epoch), "v{version}");
-            assert_eq!(at(-2).await, (0, -1, 0, epoch), "v{version}");
-            for (timestamp, found) in
+            let mut lookup = async |timestamp| peer.offset(ORDERS, timestamp, version).await;
+            assert_eq!(lookup(-1).await, (0, -1, 5, epoch), "v{version}");
+            assert_eq!(lookup(-2).await, (0, -1, 0, epoch), "v{version}");
+            for (timestamp, expected) in
                 [(0, (1000, 0)), (1000, (1000, 0)), (1001, (3000, 1)), (3001, (5000, 3))]
             {
-                assert_eq!(at(timestamp).await, (0, found.0, found.1, epoch), "v{version}");
+                assert_eq!(
+                    lookup(timestamp).await,
+                    (0, expected.0, expected.1, epoch),
+                    "v{version}"
+                );
             }
             // Nothing is that late.
-            assert_eq!(at(5001).await, (0, -1, -1, -1), "v{version}");
+            assert_eq!(lookup(5001).await, (0, -1, -1, -1), "v{version}");
         }
     });
 }
 
 #[test]
-fn questions_that_a_version_does_not_know_are_told_so() {
+fn special_timestamps_are_unsupported_before_their_version() {
     with_broker(async |peer| {
         peer.create("orders", 1).await;
         peer.produce("orders", 0, &[1000, 3000, 2000]).await;
         for version in versions::<ListOffsetsRequest>() {
             let unsupported = (35, -1, -1, -1);
             let epoch = if version >= 4 { 0 } else { -1 };
-            for (question, since, answer) in [
+            for (timestamp, min_version, response) in [
                 (-3, 7, (0, 3000, 1, epoch)),
                 (-4, 8, (0, -1, 0, epoch)),
                 // Nothing is tiered, and nothing waits to be.
@@ -56,8 +60,8 @@ fn questions_that_a_version_does_not_know_are_told_so() {
                 (-6, 11, (0, -1, -1, -1)),
                 (-7, 99, unsupported),
             ] {
-                let expected = if version >= since { answer } else { unsupported };
-                assert_eq!(peer.offset(ORDERS, question, version).await, expected, "v{version}");
+                let expected = if version >= min_version { response } else { unsupported };
+                assert_eq!(peer.offset(ORDERS, timestamp, version).await, expected, "v{version}");
             }
         }
     });
@@ -79,7 +83,7 @@ fn a_timestamp_search_finds_records_within_any_batch() {
     });
 }
 
-async fn ask_each(peer: &mut Peer, partitions: &[(i32, i32)]) -> Vec<i16> {
+async fn error_codes(peer: &mut TestClient, partitions: &[(i32, i32)]) -> Vec<i16> {
     let partitions =
         partitions.iter().map(|&(partition_index, current_leader_epoch)| ListOffsetsPartition {
             partition_index,
@@ -90,66 +94,73 @@ async fn ask_each(peer: &mut Peer, partitions: &[(i32, i32)]) -> Vec<i16> {
     let partitions = partitions.collect();
     let topic = ListOffsetsTopic { name: text("orders"), partitions, ..Default::default() };
     let request = ListOffsetsRequest { replica_id: -1, topics: vec![topic], ..Default::default() };
-    let answer = peer.ask_newest(request).await.topics.remove(0);
-    answer.partitions.iter().map(|partition| partition.error_code).collect()
+    let response = peer.call_latest(request).await.topics.remove(0);
+    response.partitions.iter().map(|partition| partition.error_code).collect()
 }
 
 #[test]
-fn list_offsets_answers_each_partition_in_the_order_of_the_request() {
+fn list_offsets_returns_partitions_in_request_order() {
     with_broker(async |peer| {
         peer.create("orders", 4).await;
-        let asked = [(3, -1), (9, -1), (0, 0), (1, 7), (2, -1)];
+        let partitions = [(3, -1), (9, -1), (0, 0), (1, 7), (2, -1)];
         // Unknown partition, and an epoch that this leader has not reached.
-        assert_eq!(ask_each(peer, &asked).await, [0, 3, 0, 75, 0]);
+        assert_eq!(error_codes(peer, &partitions).await, [0, 3, 0, 75, 0]);
         // Nobody can mean both.
-        assert_eq!(ask_each(peer, &[(1, -1), (2, -1), (1, -1)]).await, [42, 0, 42]);
+        assert_eq!(error_codes(peer, &[(1, -1), (2, -1), (1, -1)]).await, [42, 0, 42]);
     });
 }
 
 #[test]
-fn every_version_of_offset_for_leader_epoch_tells_where_an_epoch_ends() {
+fn every_version_of_offset_for_leader_epoch_returns_the_end_offset() {
     with_broker(async |peer| {
         peer.create("orders", 1).await;
         peer.produce("orders", 0, &[1000, 2000, 3000]).await;
         for version in versions::<OffsetForLeaderEpochRequest>() {
-            let ask = |partition, current_leader_epoch, leader_epoch| OffsetForLeaderPartition {
+            let query = |partition, current_leader_epoch, leader_epoch| OffsetForLeaderPartition {
                 partition,
                 current_leader_epoch,
                 leader_epoch,
                 ..Default::default()
             };
-            let partitions =
-                vec![ask(0, -1, 0), ask(0, 0, 5), ask(0, 3, 0), ask(0, -1, -1), ask(8, -1, 0)];
+            let partitions = vec![
+                query(0, -1, 0),
+                query(0, 0, 5),
+                query(0, 3, 0),
+                query(0, -1, -1),
+                query(8, -1, 0),
+            ];
             let topics = vec![OffsetForLeaderTopic {
                 topic: text("orders"),
                 partitions,
                 ..Default::default()
             }];
             let request = OffsetForLeaderEpochRequest { topics, ..Default::default() };
-            let answer = peer.ask(request, version).await.topics.remove(0).partitions;
-            let answer: Vec<(i16, i32, i64)> = answer
+            let response = peer.call(request, version).await.topics.remove(0).partitions;
+            let response: Vec<(i16, i32, i64)> = response
                 .iter()
-                .map(|one| (one.error_code, one.leader_epoch, one.end_offset))
+                .map(|partition| {
+                    (partition.error_code, partition.leader_epoch, partition.end_offset)
+                })
                 .collect();
             // Undefined is (-1, -1), never a default that looks like an epoch.
             let expected = [(0, 0, 3), (0, -1, -1), (75, -1, -1), (0, -1, -1), (3, -1, -1)];
-            assert_eq!(answer, expected, "v{version}");
+            assert_eq!(response, expected, "v{version}");
         }
     });
 }
 
-async fn delete(peer: &mut Peer, topic: &str, offset: i64, version: i16) -> (i16, i64) {
+async fn delete(peer: &mut TestClient, topic: &str, offset: i64, version: i16) -> (i16, i64) {
     let partition = DeleteRecordsPartition { partition_index: 0, offset, ..Default::default() };
     let name = text(topic);
     let topic = DeleteRecordsTopic { name, partitions: vec![partition], ..Default::default() };
     let request =
         DeleteRecordsRequest { topics: vec![topic], timeout_ms: 1000, ..Default::default() };
-    let answer = peer.ask(request, version).await.topics.remove(0).partitions.remove(0);
-    (answer.error_code, answer.low_watermark)
+    let response = peer.call(request, version).await.topics.remove(0).partitions.remove(0);
+    (response.error_code, response.low_watermark)
 }
 
 #[test]
-fn every_version_of_delete_records_moves_the_start_at_once() {
+fn every_version_of_delete_records_advances_the_log_start_immediately() {
     with_broker(async |peer| {
         peer.create("orders", 1).await;
         let mut start = 0;
@@ -176,7 +187,7 @@ fn records_of_internal_and_of_compacted_topics_are_not_deleted() {
             name: Some(text("__consumer_offsets")),
             ..Default::default()
         }];
-        peer.ask_newest(MetadataRequest { topics: Some(topics), ..Default::default() }).await;
+        peer.call_latest(MetadataRequest { topics: Some(topics), ..Default::default() }).await;
         assert_eq!(delete(peer, "__consumer_offsets", 0, 2).await, (17, -1));
         for (name, policy, expected) in
             [("compacted", "compact", (44, -1)), ("both", "compact,delete", (0, 0))]
@@ -194,14 +205,14 @@ fn records_of_internal_and_of_compacted_topics_are_not_deleted() {
                 ..Default::default()
             };
             let request = CreateTopicsRequest { topics: vec![topic], ..Default::default() };
-            assert_eq!(peer.ask_newest(request).await.topics[0].error_code, 0);
+            assert_eq!(peer.call_latest(request).await.topics[0].error_code, 0);
             assert_eq!(delete(peer, name, 0, 2).await, expected);
         }
     });
 }
 
 #[test]
-fn the_time_of_a_record_is_found_by_its_offset() {
+fn list_timestamps_finds_a_records_timestamp_by_offset() {
     use wire::list_timestamps::request::{ListTimestampsPartition, ListTimestampsTopic};
 
     with_broker(async |peer| {
@@ -209,40 +220,40 @@ fn the_time_of_a_record_is_found_by_its_offset() {
         peer.produce("orders", 0, &[100, 90, 120]).await;
         peer.produce("orders", 0, &[130]).await;
         assert_eq!(delete(peer, "orders", 1, 2).await, (0, 1));
-        let mut ask = async |topic: &str, index, offset| {
+        let mut lookup = async |topic: &str, index, offset| {
             let partition = ListTimestampsPartition { index, offset, ..Default::default() };
             let name = text(topic);
             let topic =
                 ListTimestampsTopic { name, partitions: vec![partition], ..Default::default() };
             let request = ListTimestampsRequest { topics: vec![topic], ..Default::default() };
-            let answer = peer.ask_newest(request).await.topics.remove(0).partitions.remove(0);
-            (answer.error_code, answer.timestamp)
+            let response = peer.call_latest(request).await.topics.remove(0).partitions.remove(0);
+            (response.error_code, response.timestamp)
         };
         // The first is deleted: the one after it is meant.
         for (offset, timestamp) in [(0, 90), (1, 90), (2, 120), (3, 130), (4, -1), (9, -1)] {
-            assert_eq!(ask("orders", 0, offset).await, (0, timestamp), "at {offset}");
+            assert_eq!(lookup("orders", 0, offset).await, (0, timestamp), "at {offset}");
         }
-        assert_eq!(ask("orders", 7, 0).await, (3, -1));
-        assert_eq!(ask("missing", 0, 0).await, (3, -1));
+        assert_eq!(lookup("orders", 7, 0).await, (3, -1));
+        assert_eq!(lookup("missing", 0, 0).await, (3, -1));
     });
 }
 
 #[test]
-fn where_the_memory_is_spent_a_consumer_gets_one_batch_after_the_other() {
+fn consumer_makes_progress_with_an_exhausted_memory_budget() {
     with_settings(&[("klamm.memory.bytes", "1024")], async |peer| {
         peer.create("orders", 1).await;
-        for at in 0..20 {
-            peer.produce("orders", 0, &[at, at, at]).await;
+        for timestamp in 0..20 {
+            peer.produce("orders", 0, &[timestamp, timestamp, timestamp]).await;
         }
-        let (mut next, mut answers) = (0, 0);
+        let (mut next, mut fetches) = (0, 0);
         while next < 60 {
             let (code, bytes) = peer.fetch("orders", next).await;
             assert_eq!(code, 0);
             let batches: Vec<_> = wire::record::Batches::new(&bytes).collect();
             let last = batches.last().expect("one in any case").as_ref().expect("it is whole");
             next = last.header().next_offset();
-            answers += 1;
+            fetches += 1;
         }
-        assert!(answers > 1, "all fits into 256 bytes");
+        assert!(fetches > 1, "all fits into 256 bytes");
     });
 }

@@ -4,7 +4,7 @@ use wire::ElectLeadersRequest;
 use wire::elect_leaders::request::TopicPartitions;
 use wire::elect_leaders::response::ElectLeadersResponse;
 
-use crate::exchange::{Peer, text, versions, with_broker};
+use crate::harness::{TestClient, text, versions, with_broker};
 
 const PREFERRED: i8 = 0;
 const UNCLEAN: i8 = 1;
@@ -14,53 +14,53 @@ fn partitions(topic: &str, partitions: &[i32]) -> TopicPartitions {
 }
 
 async fn elect(
-    peer: &mut Peer,
+    peer: &mut TestClient,
     election_type: i8,
     topic_partitions: Option<Vec<TopicPartitions>>,
     version: i16,
 ) -> ElectLeadersResponse {
     let request = ElectLeadersRequest { election_type, topic_partitions, ..Default::default() };
-    peer.ask(request, version).await
+    peer.call(request, version).await
 }
 
 /// Topic, partition and error of each result.
-fn codes(answer: &ElectLeadersResponse) -> Vec<(&str, i32, i16)> {
-    let results = answer.replica_election_results.iter().flat_map(|topic| {
+fn codes(response: &ElectLeadersResponse) -> Vec<(&str, i32, i16)> {
+    let results = response.replica_election_results.iter().flat_map(|topic| {
         let partitions = topic.partition_result.iter();
-        partitions.map(|one| {
-            assert_eq!(one.error_message.is_some(), one.error_code != 0);
-            (&*topic.topic, one.partition_id, one.error_code)
+        partitions.map(|partition| {
+            assert_eq!(partition.error_message.is_some(), partition.error_code != 0);
+            (&*topic.topic, partition.partition_id, partition.error_code)
         })
     });
     results.collect()
 }
 
 #[test]
-fn every_version_says_that_a_healthy_partition_needs_no_election() {
+fn every_version_returns_election_not_needed_for_a_healthy_partition() {
     with_broker(async |peer| {
         peer.create("orders", 2).await;
         for version in versions::<ElectLeadersRequest>() {
-            let asked =
+            let requested =
                 || Some(vec![partitions("orders", &[0, 1, 2]), partitions("missing", &[0])]);
             let expected =
                 [("missing", 0, 3), ("orders", 0, 84), ("orders", 1, 84), ("orders", 2, 3)];
-            let answer = elect(peer, PREFERRED, asked(), version).await;
-            assert_eq!((answer.error_code, codes(&answer)), (0, expected.into()), "v{version}");
+            let response = elect(peer, PREFERRED, requested(), version).await;
+            assert_eq!((response.error_code, codes(&response)), (0, expected.into()), "v{version}");
             if version >= 1 {
-                let answer = elect(peer, UNCLEAN, asked(), version).await;
-                assert_eq!((answer.error_code, codes(&answer)), (0, expected.into()));
+                let response = elect(peer, UNCLEAN, requested(), version).await;
+                assert_eq!((response.error_code, codes(&response)), (0, expected.into()));
             }
         }
     });
 }
 
 #[test]
-fn no_list_means_all_and_names_only_those_that_needed_an_election() {
+fn null_list_means_all_and_omits_partitions_that_need_no_election() {
     with_broker(async |peer| {
         peer.create("orders", 2).await;
         for version in versions::<ElectLeadersRequest>() {
-            let answer = elect(peer, PREFERRED, None, version).await;
-            assert_eq!((answer.error_code, codes(&answer)), (0, Vec::new()), "v{version}");
+            let response = elect(peer, PREFERRED, None, version).await;
+            assert_eq!((response.error_code, codes(&response)), (0, Vec::new()), "v{version}");
         }
     });
 }
@@ -70,8 +70,8 @@ fn an_election_of_an_unknown_type_is_an_invalid_request() {
     with_broker(async |peer| {
         peer.create("orders", 1).await;
         for version in [1, 2] {
-            let answer = elect(peer, 2, Some(vec![partitions("orders", &[0])]), version).await;
-            assert_eq!((answer.error_code, codes(&answer)), (42, vec![("orders", 0, 42)]));
+            let response = elect(peer, 2, Some(vec![partitions("orders", &[0])]), version).await;
+            assert_eq!((response.error_code, codes(&response)), (42, vec![("orders", 0, 42)]));
         }
     });
 }

@@ -3,109 +3,120 @@
 use wire::update_features::request::FeatureUpdateKey;
 use wire::{ApiVersionsRequest, DrainBrokerRequest, UpdateFeaturesRequest, UpdateFeaturesResponse};
 
-use crate::exchange::{Peer, text, versions, with_broker};
+use crate::harness::{TestClient, text, versions, with_broker};
 
 const NAME: &str = "klamm.metadata.version";
-const NEWEST: i16 = 5;
+const LATEST_LEVEL: i16 = 5;
 const UPGRADE: i8 = 1;
 const SAFE: i8 = 2;
 const UNSAFE: i8 = 3;
 const INVALID_UPDATE_VERSION: i16 = 95;
 
-fn asked(name: &str, level: i16, upgrade_type: i8) -> FeatureUpdateKey {
+fn feature_update(name: &str, level: i16, upgrade_type: i8) -> FeatureUpdateKey {
     let (feature, max_version_level) = (text(name), level);
     FeatureUpdateKey { feature, max_version_level, upgrade_type, ..Default::default() }
 }
 
 async fn update(
-    peer: &mut Peer,
+    peer: &mut TestClient,
     feature_updates: Vec<FeatureUpdateKey>,
     version: i16,
 ) -> UpdateFeaturesResponse {
-    peer.ask(UpdateFeaturesRequest { feature_updates, ..Default::default() }, version).await
+    peer.call(UpdateFeaturesRequest { feature_updates, ..Default::default() }, version).await
 }
 
 /// The finalized level, and what it was read from.
-async fn finalized(peer: &mut Peer) -> (i16, i64) {
-    let hello = ApiVersionsRequest {
+async fn finalized(peer: &mut TestClient) -> (i16, i64) {
+    let request = ApiVersionsRequest {
         client_software_name: text("tester"),
         client_software_version: text("1.0"),
         ..Default::default()
     };
-    let answer = peer.ask(hello, 5).await;
+    let response = peer.call(request, 5).await;
     let supported =
-        answer.supported_features.iter().find(|it| it.name == NAME).expect("it is supported");
-    assert_eq!((&*supported.name, supported.min_version, supported.max_version), (NAME, 1, NEWEST));
-    let only =
-        answer.finalized_features.iter().find(|it| it.name == NAME).expect("it is finalized");
-    assert_eq!((&*only.name, only.min_version_level), (NAME, only.max_version_level));
-    (only.max_version_level, answer.finalized_features_epoch)
+        response.supported_features.iter().find(|it| it.name == NAME).expect("it is supported");
+    assert_eq!(
+        (&*supported.name, supported.min_version, supported.max_version),
+        (NAME, 1, LATEST_LEVEL)
+    );
+    let feature =
+        response.finalized_features.iter().find(|it| it.name == NAME).expect("it is finalized");
+    assert_eq!((&*feature.name, feature.min_version_level), (NAME, feature.max_version_level));
+    (feature.max_version_level, response.finalized_features_epoch)
 }
 
 #[test]
 fn every_version_of_update_features_lowers_and_raises_a_level() {
     with_broker(async |peer| {
-        assert_eq!(finalized(peer).await.0, NEWEST, "a new cluster has the newest");
+        assert_eq!(finalized(peer).await.0, LATEST_LEVEL, "a new cluster has the newest");
         for version in versions::<UpdateFeaturesRequest>() {
-            let (_, before) = finalized(peer).await;
-            let down = match version {
-                0 => FeatureUpdateKey { allow_downgrade: true, ..asked(NAME, 1, UPGRADE) },
-                _ => asked(NAME, 1, SAFE),
+            let (_, epoch_before) = finalized(peer).await;
+            let downgrade = match version {
+                0 => FeatureUpdateKey { allow_downgrade: true, ..feature_update(NAME, 1, UPGRADE) },
+                _ => feature_update(NAME, 1, SAFE),
             };
-            for (update_key, level) in [(down, 1), (asked(NAME, NEWEST, UPGRADE), NEWEST)] {
-                let answer = update(peer, vec![update_key], version).await;
-                assert_eq!(answer.error_code, 0, "v{version}: {:?}", answer.error_message);
-                let results = answer.results.iter().map(|it| (&*it.feature, it.error_code));
+            for (update_key, level) in
+                [(downgrade, 1), (feature_update(NAME, LATEST_LEVEL, UPGRADE), LATEST_LEVEL)]
+            {
+                let response = update(peer, vec![update_key], version).await;
+                assert_eq!(response.error_code, 0, "v{version}: {:?}", response.error_message);
+                let results = response.results.iter().map(|it| (&*it.feature, it.error_code));
                 let expected = if version < 2 { vec![(NAME, 0)] } else { Vec::new() };
                 assert_eq!(results.collect::<Vec<_>>(), expected, "v{version}");
                 assert_eq!(finalized(peer).await.0, level, "v{version}");
             }
-            assert_eq!(finalized(peer).await.1, before + 2, "v{version}: two decisions");
+            assert_eq!(finalized(peer).await.1, epoch_before + 2, "v{version}: two decisions");
         }
     });
 }
 
 #[test]
-fn levels_that_cannot_be_had_are_refused_with_words() {
+fn invalid_updates_are_rejected_with_a_message() {
     with_broker(async |peer| {
         for version in 1..=2 {
-            for (refused, says) in [
-                (vec![asked(NAME, 1, UPGRADE)], "only allows an upgrade"),
-                (vec![asked(NAME, NEWEST + 1, UPGRADE)], "supports levels 1 to 5"),
-                (vec![asked(NAME, 0, UNSAFE)], "supports levels 1 to 5"),
-                (vec![asked(NAME, 1, 7)], "unknown upgrade type 7"),
-                (vec![asked(NAME, 1, SAFE), asked("other.version", 1, UPGRADE)], "unknown feature"),
+            for (updates, expected_text) in [
+                (vec![feature_update(NAME, 1, UPGRADE)], "only allows an upgrade"),
+                (vec![feature_update(NAME, LATEST_LEVEL + 1, UPGRADE)], "supports levels 1 to 5"),
+                (vec![feature_update(NAME, 0, UNSAFE)], "supports levels 1 to 5"),
+                (vec![feature_update(NAME, 1, 7)], "unknown upgrade type 7"),
+                (
+                    vec![
+                        feature_update(NAME, 1, SAFE),
+                        feature_update("other.version", 1, UPGRADE),
+                    ],
+                    "unknown feature",
+                ),
             ] {
-                let answer = update(peer, refused, version).await;
-                assert_eq!(answer.error_code, INVALID_UPDATE_VERSION, "{says}");
-                let message = answer.error_message.expect("it says why");
-                assert!(message.contains(says), "{message}");
+                let response = update(peer, updates, version).await;
+                assert_eq!(response.error_code, INVALID_UPDATE_VERSION, "{expected_text}");
+                let message = response.error_message.expect("it says why");
+                assert!(message.contains(expected_text), "{message}");
             }
-            let twice = vec![asked(NAME, 1, SAFE), asked(NAME, 1, SAFE)];
-            assert_eq!(update(peer, twice, version).await.error_code, 42);
-            let dry = UpdateFeaturesRequest {
-                feature_updates: vec![asked(NAME, 1, SAFE)],
+            let duplicate = vec![feature_update(NAME, 1, SAFE), feature_update(NAME, 1, SAFE)];
+            assert_eq!(update(peer, duplicate, version).await.error_code, 42);
+            let dry_run = UpdateFeaturesRequest {
+                feature_updates: vec![feature_update(NAME, 1, SAFE)],
                 validate_only: true,
                 ..Default::default()
             };
-            assert_eq!(peer.ask(dry, version).await.error_code, 0);
-            assert_eq!(finalized(peer).await.0, NEWEST, "nothing has changed");
+            assert_eq!(peer.call(dry_run, version).await.error_code, 0);
+            assert_eq!(finalized(peer).await.0, LATEST_LEVEL, "nothing has changed");
         }
     });
 }
 
 #[test]
-fn a_drain_needs_the_level_that_brought_it() {
+fn drain_requires_its_metadata_version() {
     with_broker(async |peer| {
-        update(peer, vec![asked(NAME, 1, SAFE)], 2).await;
+        update(peer, vec![feature_update(NAME, 1, SAFE)], 2).await;
         let drain = DrainBrokerRequest { broker_id: 0, mode: 2, ..Default::default() };
-        let refused = peer.ask_newest(drain.clone()).await;
-        assert_eq!(refused.error_code, 35, "{:?}", refused.error_message);
-        update(peer, vec![asked(NAME, 2, UPGRADE)], 2).await;
-        assert_eq!(peer.ask_newest(drain).await.error_code, 0);
-        let lost = update(peer, vec![asked(NAME, 1, SAFE)], 2).await;
-        assert_eq!(lost.error_code, INVALID_UPDATE_VERSION, "{:?}", lost.error_message);
-        assert_eq!(update(peer, vec![asked(NAME, 1, UNSAFE)], 2).await.error_code, 0);
+        let rejected = peer.call_latest(drain.clone()).await;
+        assert_eq!(rejected.error_code, 35, "{:?}", rejected.error_message);
+        update(peer, vec![feature_update(NAME, 2, UPGRADE)], 2).await;
+        assert_eq!(peer.call_latest(drain).await.error_code, 0);
+        let lossy = update(peer, vec![feature_update(NAME, 1, SAFE)], 2).await;
+        assert_eq!(lossy.error_code, INVALID_UPDATE_VERSION, "{:?}", lossy.error_message);
+        assert_eq!(update(peer, vec![feature_update(NAME, 1, UNSAFE)], 2).await.error_code, 0);
         assert_eq!(finalized(peer).await.0, 1);
     });
 }

@@ -6,10 +6,10 @@ use wire::fetch::request::{FetchPartition, FetchTopic};
 use wire::record::{BatchBuilder, Batches, Codec, NewRecord};
 use wire::{FetchRequest, FetchResponse, Records};
 
-use crate::exchange::{Peer, text, with_broker};
+use crate::harness::{TestClient, text, with_broker};
 
 const HOUR_MS: i32 = 3_600_000;
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// So many partitions of `orders`, up to 1 MiB of each.
 fn orders(partitions: i32) -> Vec<FetchTopic> {
@@ -23,40 +23,40 @@ fn orders(partitions: i32) -> Vec<FetchTopic> {
 }
 
 /// The answer to a request that would wait for an hour if it had to.
-async fn at_once(peer: &mut Peer, request: FetchRequest) -> FetchResponse {
+async fn fetch_without_waiting(peer: &mut TestClient, request: FetchRequest) -> FetchResponse {
     let request = FetchRequest { max_wait_ms: HOUR_MS, ..request };
     #[expect(clippy::disallowed_methods, reason = "a client waits in real time")]
-    let answer = tokio::time::timeout(PATIENCE, peer.ask(request, 12)).await;
-    answer.expect("there is nothing to wait for")
+    let response = tokio::time::timeout(TIMEOUT, peer.call(request, 12)).await;
+    response.expect("there is nothing to wait for")
 }
 
 #[test]
-fn an_idle_partition_does_not_hold_up_those_of_another_shard() {
+fn idle_partition_does_not_starve_those_of_another_shard() {
     with_broker(async |peer| {
         // The first and the last lie on one shard.
         peer.create("orders", 3).await;
         peer.produce("orders", 1, &[1]).await;
         peer.produce("orders", 2, &[1]).await;
         // There is room for one batch at a time.
-        let terms = FetchRequest { max_bytes: 1, session_epoch: 0, ..Default::default() };
-        let mut request = FetchRequest { topics: orders(3), ..terms.clone() };
+        let template = FetchRequest { max_bytes: 1, session_epoch: 0, ..Default::default() };
+        let mut request = FetchRequest { topics: orders(3), ..template.clone() };
         let mut read = Vec::new();
         for session_epoch in 1..=6 {
-            let answer = peer.ask(request, 12).await;
-            for partition in answer.responses.iter().flat_map(|topic| &topic.partitions) {
+            let response = peer.call(request, 12).await;
+            for partition in response.responses.iter().flat_map(|topic| &topic.partitions) {
                 if partition.records.as_ref().is_some_and(|records| !records.is_empty()) {
                     read.push(partition.partition_index);
                 }
             }
-            let session_id = answer.session_id;
-            request = FetchRequest { session_id, session_epoch, ..terms.clone() };
+            let session_id = response.session_id;
+            request = FetchRequest { session_id, session_epoch, ..template.clone() };
         }
         assert!(read.contains(&1) && read.contains(&2), "{read:?}");
     });
 }
 
 #[test]
-fn what_does_not_fit_into_an_answer_is_not_waited_for() {
+fn fetch_does_not_wait_for_records_that_do_not_fit() {
     with_broker(async |peer| {
         peer.create("orders", 1).await;
         let mut batch = BatchBuilder::new(Codec::None);
@@ -66,22 +66,22 @@ fn what_does_not_fit_into_an_answer_is_not_waited_for() {
         }
         let request = FetchRequest { min_bytes: 1 << 20, topics: orders(1), ..Default::default() };
         // Three batches are there, and a fourth has no room.
-        let mut answer = at_once(peer, request).await;
-        let records = answer.responses.remove(0).partitions.remove(0).records;
+        let mut response = fetch_without_waiting(peer, request).await;
+        let records = response.responses.remove(0).partitions.remove(0).records;
         let bytes = records.map(Records::into_bytes).unwrap_or_default();
         assert_eq!(Batches::new(&bytes).count(), 3);
     });
 }
 
 #[test]
-fn who_ends_a_session_does_not_wait() {
+fn closing_a_session_does_not_wait() {
     with_broker(async |peer| {
         peer.create("orders", 1).await;
-        let begins = FetchRequest { session_epoch: 0, topics: orders(1), ..Default::default() };
-        let session_id = peer.ask(begins, 12).await.session_id;
+        let open = FetchRequest { session_epoch: 0, topics: orders(1), ..Default::default() };
+        let session_id = peer.call(open, 12).await.session_id;
         assert_ne!(session_id, 0);
-        let ends =
+        let close =
             FetchRequest { session_id, session_epoch: -1, min_bytes: 1, ..Default::default() };
-        assert_eq!(at_once(peer, ends).await.session_id, 0);
+        assert_eq!(fetch_without_waiting(peer, close).await.session_id, 0);
     });
 }

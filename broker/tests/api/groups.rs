@@ -5,11 +5,11 @@ use wire::{
     DeleteGroupsRequest, DescribeGroupsRequest, FindCoordinatorRequest, ListGroupsRequest, Str,
 };
 
-use crate::exchange::{Peer, text, versions, with_broker, with_settings};
+use crate::harness::{TestClient, text, versions, with_broker, with_settings};
 use crate::members::{become_stable, join, join_alone};
 use crate::offsets::commit;
 
-impl Peer {
+impl TestClient {
     /// Finds the coordinator of one key, at any version.
     pub(crate) async fn coordinator(
         &mut self,
@@ -23,11 +23,12 @@ impl Peer {
         } else {
             request.coordinator_keys = vec![text(key)];
         }
-        let answer = self.ask(request, version).await;
+        let response = self.call(request, version).await;
         if version >= 4 {
-            return { answer }.coordinators.remove(0);
+            return { response }.coordinators.remove(0);
         }
-        let FindCoordinatorResponse { error_code, error_message, node_id, host, port, .. } = answer;
+        let FindCoordinatorResponse { error_code, error_message, node_id, host, port, .. } =
+            response;
         Coordinator {
             key: text(key),
             error_code,
@@ -40,38 +41,38 @@ impl Peer {
     }
 
     /// Sees to it that groups can be used.
-    pub(crate) async fn find_group(&mut self, group: &str) {
+    pub(crate) async fn wait_for_coordinator(&mut self, group: &str) {
         assert_eq!(self.coordinator(group, 0, 6).await.error_code, 0);
         let groups = vec![text(group)];
         let request = DescribeGroupsRequest { groups, ..Default::default() };
         // It reads its log now.
-        while self.ask(request.clone(), 5).await.groups[0].error_code == 14 {}
+        while self.call(request.clone(), 5).await.groups[0].error_code == 14 {}
     }
 }
 
 #[test]
-fn every_version_of_find_coordinator_finds_a_groups_coordinator_at_the_first_time_of_asking() {
+fn every_version_of_find_coordinator_succeeds_on_the_first_request() {
     for version in versions::<FindCoordinatorRequest>() {
         with_broker(async |peer| {
-            let found = peer.coordinator("inventory", 0, version).await;
-            assert_eq!((found.error_code, found.node_id), (0, 0), "v{version}");
-            assert_eq!((&*found.host, found.port), ("127.0.0.1", i32::from(peer.port)));
-            assert_eq!(found.error_message.unwrap_or_default(), "");
+            let coordinator = peer.coordinator("inventory", 0, version).await;
+            assert_eq!((coordinator.error_code, coordinator.node_id), (0, 0), "v{version}");
+            assert_eq!((&*coordinator.host, coordinator.port), ("127.0.0.1", i32::from(peer.port)));
+            assert_eq!(coordinator.error_message.unwrap_or_default(), "");
             assert_eq!(peer.describe("__consumer_offsets").await.partitions.len(), 3);
         });
     }
 }
 
 #[test]
-fn from_version_4_on_every_key_is_answered_in_order() {
+fn batched_find_coordinator_returns_keys_in_order() {
     with_broker(async |peer| {
         for version in 4..=6 {
             let keys: Vec<Str> = ["a", "b", "", "a"].map(text).into();
             let request =
                 FindCoordinatorRequest { coordinator_keys: keys.clone(), ..Default::default() };
-            let found = peer.ask(request, version).await.coordinators;
-            assert!(found.iter().map(|one| &one.key).eq(&keys));
-            assert!(found.iter().all(|one| one.error_code == 0 && one.node_id == 0));
+            let coordinators = peer.call(request, version).await.coordinators;
+            assert!(coordinators.iter().map(|it| &it.key).eq(&keys));
+            assert!(coordinators.iter().all(|it| it.error_code == 0 && it.node_id == 0));
         }
     });
 }
@@ -80,21 +81,21 @@ fn from_version_4_on_every_key_is_answered_in_order() {
 fn every_version_of_describe_groups_shows_members_and_missing_groups() {
     with_broker(async |peer| {
         let member = become_stable(peer, "orders").await;
-        peer.find_group("missing").await;
+        peer.wait_for_coordinator("missing").await;
         for version in versions::<DescribeGroupsRequest>() {
             let groups = vec![text("orders"), text("missing")];
             let request = DescribeGroupsRequest { groups, ..Default::default() };
-            let answer = peer.ask(request, version).await.groups;
-            let [group, missing] = &answer[..] else { panic!("two groups: {answer:?}") };
+            let response = peer.call(request, version).await.groups;
+            let [group, missing] = &response[..] else { panic!("two groups: {response:?}") };
             assert_eq!((group.error_code, &*group.group_id), (0, "orders"));
             assert_eq!(&*group.group_state, "Stable");
             assert_eq!((&*group.protocol_type, &*group.protocol_data), ("consumer", "range"));
             assert_eq!(group.authorized_operations, i32::MIN);
-            let [only] = &group.members[..] else { panic!("one member: {group:?}") };
-            assert_eq!((&only.member_id, &*only.client_id), (&member.id, "tester"));
-            assert_eq!(&*only.client_host, "/127.0.0.1");
+            let [described] = &group.members[..] else { panic!("one member: {group:?}") };
+            assert_eq!((&described.member_id, &*described.client_id), (&member.id, "tester"));
+            assert_eq!(&*described.client_host, "/127.0.0.1");
             assert_eq!(
-                (&*only.member_metadata, &*only.member_assignment),
+                (&*described.member_metadata, &*described.member_assignment),
                 (&b"subscription"[..], &b"everything"[..])
             );
             assert_eq!(&*missing.group_state, "Dead");
@@ -107,38 +108,38 @@ fn every_version_of_describe_groups_shows_members_and_missing_groups() {
                 include_authorized_operations: true,
                 ..Default::default()
             };
-            assert_eq!(peer.ask(request, version).await.groups[0].authorized_operations, 3400);
+            assert_eq!(peer.call(request, version).await.groups[0].authorized_operations, 3400);
         }
     });
 }
 
 #[test]
-fn a_group_that_is_named_a_thousand_times_is_described_once() {
+fn duplicate_group_ids_are_described_once() {
     with_broker(async |peer| {
         become_stable(peer, "orders").await;
         for version in versions::<DescribeGroupsRequest>() {
             let groups = vec![text("orders"); 1000];
             let request = DescribeGroupsRequest { groups, ..Default::default() };
-            let answer = peer.ask(request, version).await.groups;
-            assert_eq!((answer.len(), answer[0].members.len()), (1, 1), "v{version}");
+            let response = peer.call(request, version).await.groups;
+            assert_eq!((response.len(), response[0].members.len()), (1, 1), "v{version}");
         }
     });
 }
 
 pub(crate) async fn list(
-    peer: &mut Peer,
+    peer: &mut TestClient,
     states: &[&str],
     types: &[&str],
     version: i16,
 ) -> Vec<String> {
     let request = ListGroupsRequest {
         states_filter: states.iter().map(|state| text(state)).collect(),
-        types_filter: types.iter().map(|one| text(one)).collect(),
+        types_filter: types.iter().map(|it| text(it)).collect(),
         ..Default::default()
     };
-    let answer = peer.ask(request, version).await;
-    assert_eq!(answer.error_code, 0);
-    let groups = answer.groups.iter().map(|group| {
+    let response = peer.call(request, version).await;
+    assert_eq!(response.error_code, 0);
+    let groups = response.groups.iter().map(|group| {
         format!(
             "{} {} {} {}",
             group.group_id, group.protocol_type, group.group_state, group.group_type
@@ -148,7 +149,7 @@ pub(crate) async fn list(
 }
 
 #[test]
-fn every_version_of_list_groups_lists_those_of_all_shards() {
+fn every_version_of_list_groups_covers_all_shards() {
     with_broker(async |peer| {
         assert!(list(peer, &[], &[], 5).await.is_empty());
         peer.create("orders", 1).await;
@@ -181,14 +182,14 @@ fn every_version_of_delete_groups_deletes_empty_groups_only() {
     with_broker(async |peer| {
         peer.create("orders", 1).await;
         become_stable(peer, "busy").await;
-        peer.find_group("missing").await;
+        peer.wait_for_coordinator("missing").await;
         for version in versions::<DeleteGroupsRequest>() {
             commit(peer, "idle", "orders", 3).await;
             let groups_names = ["idle", "busy", "missing"].map(text).into();
             let request = DeleteGroupsRequest { groups_names, ..Default::default() };
-            let results = peer.ask(request, version).await.results;
+            let results = peer.call(request, version).await.results;
             let codes: Vec<(&str, i16)> =
-                results.iter().map(|one| (&*one.group_id, one.error_code)).collect();
+                results.iter().map(|it| (&*it.group_id, it.error_code)).collect();
             assert_eq!(codes, [("idle", 0), ("busy", 68), ("missing", 69)], "v{version}");
             assert_eq!(list(peer, &[], &[], 0).await, ["busy consumer"]);
         }
@@ -196,24 +197,24 @@ fn every_version_of_delete_groups_deletes_empty_groups_only() {
 }
 
 #[test]
-fn a_group_that_is_asked_for_before_anybody_looked_for_its_coordinator_says_so() {
+fn describe_before_find_coordinator_returns_not_coordinator() {
     with_broker(async |peer| {
         let groups = vec![text("orders")];
         let request = DescribeGroupsRequest { groups, ..Default::default() };
-        assert_eq!(peer.ask(request, 6).await.groups[0].error_code, 16);
+        assert_eq!(peer.call(request, 6).await.groups[0].error_code, 16);
         let (member, _) = join_alone(peer, "orders", 5).await;
         assert_eq!(member.generation, 1);
     });
 }
 
 #[test]
-fn members_bring_as_much_as_the_log_of_groups_takes() {
+fn member_metadata_is_limited_by_the_offsets_topic_batch_size() {
     with_settings(&[("message.max.bytes", "2000")], async |peer| {
-        peer.find_group("orders").await;
+        peer.wait_for_coordinator("orders").await;
         for (bytes, expected) in [(1000, 79), (10_000, -1)] {
             let mut request = join("orders", &Str::EMPTY, 9);
             request.protocols[0].metadata = vec![b'x'; bytes].into();
-            assert_eq!(peer.ask(request, 9).await.error_code, expected, "{bytes} bytes");
+            assert_eq!(peer.call(request, 9).await.error_code, expected, "{bytes} bytes");
         }
     });
 }

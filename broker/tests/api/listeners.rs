@@ -11,26 +11,25 @@ use wire::{
 use world::World;
 use world::real::RealOptions;
 
-use crate::exchange::{Peer, with_settings};
+use crate::harness::{TestClient, with_settings};
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Runs `test` with the port of each listener.
 fn with_listeners(
     names: [&str; 3],
-    more: &[(&str, &str)],
-    test: impl AsyncFnOnce(&mut Peer, [u16; 3]),
+    extra_settings: &[(&str, &str)],
+    test: impl AsyncFnOnce(&mut TestClient, [u16; 3]),
 ) {
     let listeners = names.map(|name| format!("{name}://127.0.0.1:0")).join(",");
     let protocols = names.map(|name| format!("{name}:PLAINTEXT")).join(",");
     let mut settings =
         vec![("listeners", &*listeners), ("listener.security.protocol.map", &*protocols)];
-    settings.extend(more);
+    settings.extend(extra_settings);
     with_settings(&settings, async |peer| {
-        let answer = peer.ask_newest(DescribeQuorumRequest::default()).await;
-        let bound = &answer.nodes[0].listeners;
-        let port =
-            |name: &str| bound.iter().find(|one| *one.name == *name).expect("it is told").port;
+        let response = peer.call_latest(DescribeQuorumRequest::default()).await;
+        let bound = &response.nodes[0].listeners;
+        let port = |name: &str| bound.iter().find(|it| *it.name == *name).expect("it is told").port;
         test(peer, names.map(port)).await;
     });
 }
@@ -40,63 +39,64 @@ async fn connect(port: u16) -> Connection {
     Connection::open(&world, "127.0.0.1", port, "tester").await.expect("it listens")
 }
 
-async fn is_answered<R: Request + Default>(port: u16) -> bool {
-    let newest = *R::API_KEY.versions().end();
-    connect(port).await.ask_at(&R::default(), newest, TIMEOUT).await.is_ok()
+async fn is_served<R: Request + Default>(port: u16) -> bool {
+    let version = *R::API_KEY.versions().end();
+    connect(port).await.send_with_version(&R::default(), version, TIMEOUT).await.is_ok()
 }
 
 #[test]
-fn what_brokers_ask_each_other_and_what_is_klamms_own_is_answered_on_internal_listeners_only() {
+fn inter_broker_and_private_apis_need_an_internal_listener() {
     let names = ["CLIENTS", "BROKERS", "FORWARD"];
     let internal = [("inter.broker.listener.name", "BROKERS")];
     with_listeners(names, &internal, async |_, ports| {
         for (port, is_internal) in ports.into_iter().zip([false, true, true]) {
-            assert_eq!(is_answered::<DescribeBrokersRequest>(port).await, is_internal);
-            assert_eq!(is_answered::<QuorumMessageRequest>(port).await, is_internal);
-            assert_eq!(is_answered::<EnvelopeRequest>(port).await, is_internal);
-            assert_eq!(is_answered::<BrokerHeartbeatRequest>(port).await, is_internal);
-            assert!(is_answered::<DescribeQuorumRequest>(port).await, "it is no secret");
+            assert_eq!(is_served::<DescribeBrokersRequest>(port).await, is_internal);
+            assert_eq!(is_served::<QuorumMessageRequest>(port).await, is_internal);
+            assert_eq!(is_served::<EnvelopeRequest>(port).await, is_internal);
+            assert_eq!(is_served::<BrokerHeartbeatRequest>(port).await, is_internal);
+            assert!(is_served::<DescribeQuorumRequest>(port).await, "it is no secret");
         }
     });
 }
 
 #[test]
-fn nothing_privileged_is_advertised_and_who_asks_for_it_is_told_where_to() {
+fn private_apis_are_not_advertised_and_the_error_names_the_listener() {
     let internal = [("inter.broker.listener.name", "BROKERS")];
     with_listeners(["CLIENTS", "BROKERS", "FORWARD"], &internal, async |peer, ports| {
-        let told = peer.ask_newest(ApiVersionsRequest::default()).await.api_keys;
-        let is_told = |key: ApiKey| told.iter().any(|one| one.api_key == key.number());
-        assert!(!is_told(ApiKey::DescribeBrokers) && !is_told(ApiKey::Envelope));
-        let asked = connect(ports[0]).await.ask(&DescribeBrokersRequest::default(), TIMEOUT).await;
-        let error = asked.expect_err("clients are not answered");
+        let advertised = peer.call_latest(ApiVersionsRequest::default()).await.api_keys;
+        let is_advertised = |key: ApiKey| advertised.iter().any(|it| it.api_key == key.number());
+        assert!(!is_advertised(ApiKey::DescribeBrokers) && !is_advertised(ApiKey::Envelope));
+        let result =
+            connect(ports[0]).await.send(&DescribeBrokersRequest::default(), TIMEOUT).await;
+        let error = result.expect_err("clients are not answered");
         assert!(error.hint().expect("there is one").contains("inter.broker.listener.name"));
     });
 }
 
 #[test]
-fn frames_that_clients_announce_and_do_not_send_hold_up_no_broker() {
+fn incomplete_client_frames_do_not_block_brokers() {
     let internal = [("inter.broker.listener.name", "BROKERS")];
     with_listeners(["CLIENTS", "BROKERS", "FORWARD"], &internal, async |_, ports| {
-        let mut stubs = Vec::new();
+        let mut stalled = Vec::new();
         for _ in 0..2 {
-            let mut stub = TcpStream::connect(("127.0.0.1", ports[0])).await.expect("it listens");
+            let mut stream = TcpStream::connect(("127.0.0.1", ports[0])).await.expect("it listens");
             // The beginning of a Metadata request of 100 MiB.
-            stub.write_all(&[0x06, 0x40, 0x00, 0x00, 0x00, 0x03]).await.expect("it is read");
-            stubs.push(stub);
+            stream.write_all(&[0x06, 0x40, 0x00, 0x00, 0x00, 0x03]).await.expect("it is read");
+            stalled.push(stream);
         }
         #[expect(clippy::disallowed_methods, reason = "a client waits in real time")]
-        let in_time = {
+        let result = {
             tokio::time::sleep(Duration::from_millis(200)).await;
             // A frame may take longer.
-            let heartbeat = is_answered::<BrokerHeartbeatRequest>(ports[1]);
+            let heartbeat = is_served::<BrokerHeartbeatRequest>(ports[1]);
             tokio::time::timeout(Duration::from_secs(5), heartbeat).await
         };
-        assert_eq!(in_time, Ok(true));
+        assert_eq!(result, Ok(true));
     });
 }
 
 #[test]
-fn no_client_has_a_say_in_what_is_traced() {
+fn clients_cannot_choose_what_is_traced() {
     let settings = [("inter.broker.listener.name", "BROKERS"), ("klamm.trace.sample.every", "0")];
     with_listeners(["CLIENTS", "BROKERS", "FORWARD"], &settings, async |peer, ports| {
         let trace = wire::TraceContext { trace_id: 7, span_id: 8, is_sampled: true };
@@ -117,9 +117,9 @@ fn a_host_name_is_bound_and_an_empty_host_is_advertised_as_this_machine() {
         ("listener.security.protocol.map", "PLAINTEXT:PLAINTEXT,OUTSIDE:PLAINTEXT"),
     ];
     with_settings(&settings, async |peer| {
-        let answer = peer.ask_newest(DescribeQuorumRequest::default()).await;
-        let outside = &answer.nodes[0].listeners[1];
+        let response = peer.call_latest(DescribeQuorumRequest::default()).await;
+        let outside = &response.nodes[0].listeners[1];
         assert_eq!(*outside.host, World::real(RealOptions::default()).net.host_name());
-        assert!(is_answered::<ApiVersionsRequest>(outside.port).await);
+        assert!(is_served::<ApiVersionsRequest>(outside.port).await);
     });
 }

@@ -8,7 +8,7 @@ use wire::{
     LeaveGroupRequest, Str, SyncGroupRequest, SyncGroupResponse,
 };
 
-use crate::exchange::{Peer, text, versions, with_broker};
+use crate::harness::{TestClient, text, versions, with_broker};
 
 /// A member of a group, in the eyes of the tests.
 pub(crate) struct Member {
@@ -55,17 +55,17 @@ pub(crate) fn sync(member: &Member, version: i16) -> SyncGroupRequest {
 
 /// Joins as the only member, in as many steps as the version takes.
 pub(crate) async fn join_alone(
-    peer: &mut Peer,
+    peer: &mut TestClient,
     group: &str,
     version: i16,
 ) -> (Member, JoinGroupResponse) {
-    peer.find_group(group).await;
-    let mut joined = peer.ask(join(group, &Str::EMPTY, version), version).await;
+    peer.wait_for_coordinator(group).await;
+    let mut joined = peer.call(join(group, &Str::EMPTY, version), version).await;
     if version >= 4 {
         assert_eq!(joined.error_code, 79, "MEMBER_ID_REQUIRED, v{version}");
         assert!(joined.member_id.starts_with("tester-"), "{joined:?}");
         let member_id = joined.member_id.clone();
-        joined = peer.ask(join(group, &member_id, version), version).await;
+        joined = peer.call(join(group, &member_id, version), version).await;
     }
     assert_eq!(joined.error_code, 0, "v{version}");
     let generation = joined.generation_id;
@@ -74,14 +74,14 @@ pub(crate) async fn join_alone(
 }
 
 /// Joins and syncs as the only member.
-pub(crate) async fn become_stable(peer: &mut Peer, group: &str) -> Member {
+pub(crate) async fn become_stable(peer: &mut TestClient, group: &str) -> Member {
     let (member, _) = join_alone(peer, group, 9).await;
-    assert_eq!(peer.ask(sync(&member, 5), 5).await.error_code, 0);
+    assert_eq!(peer.call(sync(&member, 5), 5).await.error_code, 0);
     member
 }
 
 #[test]
-fn every_version_of_join_and_sync_makes_a_leader_of_the_only_member() {
+fn every_version_of_join_and_sync_makes_the_only_member_the_leader() {
     with_broker(async |peer| {
         for version in versions::<JoinGroupRequest>() {
             let group = format!("joined-by-v{version}");
@@ -90,10 +90,10 @@ fn every_version_of_join_and_sync_makes_a_leader_of_the_only_member() {
             assert_eq!(joined.protocol_type.is_some(), version >= 7, "v{version}");
             assert_eq!(joined.protocol_name.as_deref(), Some("range"));
             assert!(!joined.skip_assignment);
-            let [only] = &joined.members[..] else { panic!("one member: {joined:?}") };
-            assert_eq!((&only.member_id, &*only.metadata), (&member.id, &b"subscription"[..]));
+            let [listed] = &joined.members[..] else { panic!("one member: {joined:?}") };
+            assert_eq!((&listed.member_id, &*listed.metadata), (&member.id, &b"subscription"[..]));
             let version = version.min(*versions::<SyncGroupRequest>().end());
-            let synced = peer.ask(sync(&member, version), version).await;
+            let synced = peer.call(sync(&member, version), version).await;
             assert_eq!((synced.error_code, &*synced.assignment), (0, &b"everything"[..]));
             assert_eq!(synced.protocol_name.is_some(), version >= 5, "v{version}");
         }
@@ -101,28 +101,28 @@ fn every_version_of_join_and_sync_makes_a_leader_of_the_only_member() {
 }
 
 #[test]
-fn every_version_of_join_says_what_is_wrong() {
+fn every_version_of_join_rejects_invalid_requests() {
     with_broker(async |peer| {
         become_stable(peer, "orders").await;
         for version in versions::<JoinGroupRequest>() {
-            let good = join("orders", &Str::EMPTY, version);
-            let stranger = join("orders", &text("stranger"), version);
+            let valid = join("orders", &Str::EMPTY, version);
+            let unknown_member = join("orders", &text("stranger"), version);
             for (request, expected) in [
-                (JoinGroupRequest { session_timeout_ms: 1, ..good.clone() }, 26),
-                (JoinGroupRequest { protocol_type: text("connect"), ..good }, 23),
-                (stranger, 25),
+                (JoinGroupRequest { session_timeout_ms: 1, ..valid.clone() }, 26),
+                (JoinGroupRequest { protocol_type: text("connect"), ..valid }, 23),
+                (unknown_member, 25),
             ] {
-                let refused = peer.ask(request, version).await;
-                assert_eq!(refused.error_code, expected, "v{version}");
-                assert_eq!((refused.generation_id, &*refused.leader), (-1, ""));
-                assert_eq!(refused.protocol_name.is_none(), version >= 7);
+                let rejected = peer.call(request, version).await;
+                assert_eq!(rejected.error_code, expected, "v{version}");
+                assert_eq!((rejected.generation_id, &*rejected.leader), (-1, ""));
+                assert_eq!(rejected.protocol_name.is_none(), version >= 7);
             }
         }
     });
 }
 
 #[test]
-fn every_version_of_sync_and_heartbeat_refuses_strangers_and_old_generations() {
+fn sync_and_heartbeat_reject_unknown_members_and_wrong_generations() {
     with_broker(async |peer| {
         let member = become_stable(peer, "orders").await;
         let ids =
@@ -130,7 +130,7 @@ fn every_version_of_sync_and_heartbeat_refuses_strangers_and_old_generations() {
         for version in versions::<SyncGroupRequest>() {
             for (id, generation, expected) in ids.clone() {
                 let member = Member { group: "orders".to_owned(), id, generation };
-                let synced = peer.ask(sync(&member, version), version).await;
+                let synced = peer.call(sync(&member, version), version).await;
                 assert_eq!(synced.error_code, expected, "v{version}");
                 assert_eq!(synced.assignment.is_empty(), expected != 0);
             }
@@ -143,7 +143,7 @@ fn every_version_of_sync_and_heartbeat_refuses_strangers_and_old_generations() {
                     member_id,
                     ..Default::default()
                 };
-                assert_eq!(peer.ask(request, version).await.error_code, expected, "v{version}");
+                assert_eq!(peer.call(request, version).await.error_code, expected, "v{version}");
             }
         }
     });
@@ -154,27 +154,27 @@ fn the_first_request_to_an_unused_coordinator_is_served() {
     with_broker(async |peer| {
         let find =
             FindCoordinatorRequest { coordinator_keys: vec![text("a")], ..Default::default() };
-        peer.ask_newest(find).await;
+        peer.call_latest(find).await;
         // Of three partitions, "a" has loaded the second. The others are opened by these requests.
-        let alive = |group| HeartbeatRequest { group_id: text(group), ..Default::default() };
-        let join = peer.ask_newest(join("b", &text(""), 9)).await;
+        let heartbeat = |group| HeartbeatRequest { group_id: text(group), ..Default::default() };
+        let join = peer.call_latest(join("b", &text(""), 9)).await;
         assert_eq!(join.error_code, 79);
-        assert_eq!(peer.ask_newest(alive("c")).await.error_code, 25);
+        assert_eq!(peer.call_latest(heartbeat("c")).await.error_code, 25);
     });
 }
 
 #[test]
-fn a_sync_from_version_5_on_names_the_protocol() {
+fn sync_requires_the_protocol_name_from_version_5() {
     with_broker(async |peer| {
         let member = become_stable(peer, "orders").await;
         let request = SyncGroupRequest { protocol_name: None, ..sync(&member, 5) };
-        let SyncGroupResponse { error_code, .. } = peer.ask(request, 5).await;
+        let SyncGroupResponse { error_code, .. } = peer.call(request, 5).await;
         assert_eq!(error_code, 23);
     });
 }
 
 #[test]
-fn every_version_of_leave_lets_a_member_go() {
+fn every_version_of_leave_removes_a_member() {
     with_broker(async |peer| {
         for version in versions::<LeaveGroupRequest>() {
             let member = become_stable(peer, "orders").await;
@@ -187,15 +187,17 @@ fn every_version_of_leave_lets_a_member_go() {
                         ..Default::default()
                     };
                 }
-                let one = |id: &Str| MemberIdentity { member_id: id.clone(), ..Default::default() };
-                let members = vec![one(id), one(&text("stranger"))];
+                let identity =
+                    |id: &Str| MemberIdentity { member_id: id.clone(), ..Default::default() };
+                let members = vec![identity(id), identity(&text("stranger"))];
                 LeaveGroupRequest { group_id, members, ..Default::default() }
             };
-            let left = peer.ask(leave(&member.id), version).await;
-            assert_eq!(left.error_code, 0, "v{version}");
-            let codes: Vec<i16> = left.members.iter().map(|one| one.error_code).collect();
+            let response = peer.call(leave(&member.id), version).await;
+            assert_eq!(response.error_code, 0, "v{version}");
+            let codes: Vec<i16> =
+                response.members.iter().map(|identity| identity.error_code).collect();
             assert_eq!(codes, if version < 3 { &[][..] } else { &[0, 25] });
-            let again = peer.ask(leave(&member.id), version).await;
+            let again = peer.call(leave(&member.id), version).await;
             assert_eq!(again.error_code, if version < 3 { 25 } else { 0 }, "v{version}");
         }
     });

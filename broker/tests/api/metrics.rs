@@ -10,13 +10,13 @@ use wire::{ApiVersionsRequest, DeleteTopicsRequest};
 use world::World;
 use world::real::RealOptions;
 
-use crate::exchange::{text, with_settings};
+use crate::harness::{text, with_settings};
 use crate::offsets::commit;
 
 /// A port that nobody listens on.
 pub(crate) fn free_port() -> u16 {
-    let free = std::net::TcpListener::bind("127.0.0.1:0").expect("there are ports");
-    free.local_addr().expect("it is bound").port()
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("there are ports");
+    listener.local_addr().expect("it is bound").port()
 }
 
 /// What `/metrics` says.
@@ -29,23 +29,26 @@ pub(crate) async fn scrape(port: u16) -> String {
 }
 
 /// The values by series, read as strictly as Prometheus does.
-fn read(page: &str) -> BTreeMap<&str, f64> {
+fn parse(page: &str) -> BTreeMap<&str, f64> {
     let mut series = BTreeMap::new();
     let (mut name, mut kind) = ("", "");
     for line in page.lines() {
         if let Some(help) = line.strip_prefix("# HELP ") {
             name = help.split_once(' ').expect("it has a help").0;
-        } else if let Some(typed) = line.strip_prefix("# TYPE ") {
-            (_, kind) = typed.split_once(' ').filter(|(of, _)| *of == name).expect("it is its own");
+        } else if let Some(type_line) = line.strip_prefix("# TYPE ") {
+            (_, kind) = type_line
+                .split_once(' ')
+                .filter(|(metric, _)| *metric == name)
+                .expect("it is its own");
         } else {
-            let (one, value) = line.rsplit_once(' ').expect("it has a value");
-            let of = one.split('{').next().expect("there is a first part");
+            let (key, value) = line.rsplit_once(' ').expect("it has a value");
+            let metric = key.split('{').next().expect("there is a first part");
             let mut parts = ["_bucket", "_sum", "_count"].into_iter();
-            let part = parts.find_map(|part| of.strip_suffix(part));
-            assert_eq!(part.filter(|_| kind == "histogram").unwrap_or(of), name, "{line}");
+            let part = parts.find_map(|part| metric.strip_suffix(part));
+            assert_eq!(part.filter(|_| kind == "histogram").unwrap_or(metric), name, "{line}");
             assert_eq!(kind == "counter", name.ends_with("_total"), "{line}");
             let value = value.parse().expect("it is a number");
-            assert!(series.insert(one, value).is_none(), "twice: {one}");
+            assert!(series.insert(key, value).is_none(), "twice: {key}");
         }
     }
     series
@@ -64,7 +67,7 @@ async fn scrape_with_groups(world: &World, port: u16) -> String {
 }
 
 #[test]
-fn every_row_of_the_table_is_told() {
+fn every_defined_metric_is_reported() {
     let (http, world) = (free_port(), World::real(RealOptions::default()));
     let listener = format!("127.0.0.1:{http}");
     let settings =
@@ -76,15 +79,15 @@ fn every_row_of_the_table_is_told() {
         assert_eq!(peer.fetch("orders", 0).await.0, 0);
         assert_eq!(peer.fetch("orders", 99).await.0, 1, "there is no such offset");
         // As an old client does.
-        peer.ask(wire::FetchRequest::default(), 4).await;
+        peer.call(wire::FetchRequest::default(), 4).await;
         commit(peer, "inventory", "orders", 1).await;
         commit(peer, "billing", "orders", 3).await;
 
         let page = scrape_with_groups(&world, http).await;
-        let told = read(&page);
+        let values = parse(&page);
         for chapter in broker::metrics().chapters {
             for metric in chapter.metrics {
-                let head = format!("# TYPE klamm_{} {}\n", metric.name, metric.kind);
+                let type_line = format!("# TYPE klamm_{} {}\n", metric.name, metric.kind);
                 // What the process takes, only Linux tells.
                 let is_linux = cfg!(target_os = "linux") || !metric.name.starts_with("process_");
                 let is_missing = match metric.name {
@@ -102,55 +105,58 @@ fn every_row_of_the_table_is_told() {
                     "process_start_time_seconds" => false,
                     _ => ["Bucket", "Schemas"].contains(&chapter.title) || !is_linux,
                 };
-                assert_eq!(page.contains(&head), !is_missing, "{}", metric.name);
+                assert_eq!(page.contains(&type_line), !is_missing, "{}", metric.name);
             }
         }
 
-        let topic = |name: &str| told[&*format!("klamm_topic_{name}{{topic=\"orders\"}}")];
+        let topic = |name: &str| values[&*format!("klamm_topic_{name}{{topic=\"orders\"}}")];
         assert_eq!((topic("received_records_total"), topic("log_end_offset")), (4.0, 4.0));
         assert_eq!((topic("sent_records_total"), topic("log_segments")), (3.0, 2.0));
         assert_eq!(topic("received_bytes_total"), topic("log_bytes"));
-        assert_eq!(told["klamm_request_errors_total{api=\"Fetch\",class=\"refused\"}"], 1.0);
-        assert_eq!((told["klamm_ready"], told["klamm_active_controller"]), (1.0, 1.0));
+        assert_eq!(values["klamm_request_errors_total{api=\"Fetch\",class=\"refused\"}"], 1.0);
+        assert_eq!((values["klamm_ready"], values["klamm_active_controller"]), (1.0, 1.0));
 
-        let lag = |what: &str, group: &str| {
-            told[&*format!("klamm_group_lag_{what}{{group=\"{group}\",topic=\"orders\"}}")]
+        let lag = |unit: &str, group: &str| {
+            values[&*format!("klamm_group_lag_{unit}{{group=\"{group}\",topic=\"orders\"}}")]
         };
         assert_eq!((lag("records", "inventory"), lag("records", "billing")), (2.0, 0.0));
         let age = world.clock.wall_ms() as f64 / 1000.0 - 2.0;
-        let told_age = lag("seconds", "inventory");
-        assert!((age - 60.0..=age).contains(&told_age), "{told_age} of {age}");
+        let reported_age = lag("seconds", "inventory");
+        assert!((age - 60.0..=age).contains(&reported_age), "{reported_age} of {age}");
         assert_eq!(lag("seconds", "billing"), 0.0, "it has read all");
     });
 }
 
 #[test]
-fn who_has_connections_is_told_by_what_they_run() {
+fn connections_are_counted_by_client_software() {
     let http = free_port();
     with_settings(&[("klamm.http.listener", &*format!("127.0.0.1:{http}"))], async |peer| {
-        let of = |name: &str, version: &str| {
+        let series = |name: &str, version: &str| {
             format!(
                 "klamm_client_connections{{client_software_name=\"{name}\",client_software_version=\"{version}\"}}"
             )
         };
         let page = scrape(http).await;
-        assert!(read(&page).contains_key(&*of("unknown", "unknown")), "nobody has said anything");
-        let hello = ApiVersionsRequest {
+        assert!(
+            parse(&page).contains_key(&*series("unknown", "unknown")),
+            "nobody has said anything"
+        );
+        let request = ApiVersionsRequest {
             client_software_name: text("apache-kafka-java"),
             client_software_version: text("2.4.0"),
             ..Default::default()
         };
-        assert_eq!(peer.ask(hello, 3).await.error_code, 0);
+        assert_eq!(peer.call(request, 3).await.error_code, 0);
         let page = scrape(http).await;
-        assert_eq!(read(&page)[&*of("apache-kafka-java", "2.4.0")], 1.0);
+        assert_eq!(parse(&page)[&*series("apache-kafka-java", "2.4.0")], 1.0);
     });
 }
 
 #[test]
-fn a_client_that_leaves_in_the_middle_of_a_frame_was_not_refused() {
+fn disconnect_in_the_middle_of_a_frame_is_not_a_rejection() {
     let (http, world) = (free_port(), World::real(RealOptions::default()));
     with_settings(&[("klamm.http.listener", &*format!("127.0.0.1:{http}"))], async |peer| {
-        let send_and_leave = async |bytes: &[u8]| {
+        let send_and_close = async |bytes: &[u8]| {
             let mut stream =
                 TcpStream::connect(("127.0.0.1", peer.port)).await.expect("it listens");
             stream.write_all(bytes).await.expect("it is read");
@@ -159,15 +165,15 @@ fn a_client_that_leaves_in_the_middle_of_a_frame_was_not_refused() {
             let _ = stream.read_to_end(&mut Vec::new()).await;
         };
         let series = "klamm_connections_refused_total{reason=\"bad_frame\"}";
-        let refused = async || read(&scrape(http).await)[series];
+        let rejections = async || parse(&scrape(http).await)[series];
         for _ in 0..3 {
-            send_and_leave(&[0, 0, 0, 99, 0, 18]).await;
-            assert_eq!(refused().await, 0.0);
+            send_and_close(&[0, 0, 0, 99, 0, 18]).await;
+            assert_eq!(rejections().await, 0.0);
         }
-        send_and_leave(b"GET / HTTP/1.1\r\n\r\n").await;
+        send_and_close(b"GET / HTTP/1.1\r\n\r\n").await;
         // It is counted when it is closed already.
         for _ in 0..1000 {
-            if refused().await == 1.0 {
+            if rejections().await == 1.0 {
                 return;
             }
             world.clock.sleep(Duration::from_millis(10)).await;
@@ -192,21 +198,21 @@ fn labels_are_bounded() {
             commit(peer, group, topic, 1).await;
         }
         let page = scrape_with_groups(&world, http).await;
-        let told = read(&page);
+        let values = parse(&page);
         let names = |metric: &str| -> Vec<&str> {
-            let all = told.keys().filter_map(|one| one.strip_prefix(metric)?.strip_prefix('{'));
-            all.collect()
+            let labels = values.keys().filter_map(|it| it.strip_prefix(metric)?.strip_prefix('{'));
+            labels.collect()
         };
         let topics = names("klamm_topic_received_records_total");
         assert_eq!(topics, ["topic=\"(others)\"}", "topic=\"a\"}"]);
         let lags = names("klamm_group_lag_records");
         assert_eq!(lags, ["group=\"(others)\",topic=\"(others)\"}", "group=\"one\",topic=\"a\"}"]);
         let others = "klamm_group_lag_records{group=\"(others)\",topic=\"(others)\"}";
-        assert_eq!((told[others], told["klamm_groups{state=\"Empty\"}"]), (2.0, 3.0));
+        assert_eq!((values[others], values["klamm_groups{state=\"Empty\"}"]), (2.0, 3.0));
 
         let topic = DeleteTopicState { name: Some(text("a")), ..Default::default() };
         let request = DeleteTopicsRequest { topics: vec![topic], ..Default::default() };
-        assert_eq!(peer.ask_newest(request).await.responses[0].error_code, 0);
+        assert_eq!(peer.call_latest(request).await.responses[0].error_code, 0);
         peer.create("d", 1).await;
         peer.produce("d", 0, &[1000]).await;
         let page = scrape(http).await;

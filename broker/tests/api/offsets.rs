@@ -12,7 +12,7 @@ use wire::{
     OffsetFetchResponse, ResetGroupOffsetsRequest, ResetGroupOffsetsResponse, Uuid,
 };
 
-use crate::exchange::{Peer, text, versions, with_broker};
+use crate::harness::{TestClient, text, versions, with_broker};
 use crate::members::become_stable;
 
 /// A topic with partitions to commit: index and offset.
@@ -38,29 +38,29 @@ fn commit_request(group: &str, topics: Vec<OffsetCommitRequestTopic>) -> OffsetC
 }
 
 /// Commits an offset of partition 0, as a consumer without a membership.
-pub(crate) async fn commit(peer: &mut Peer, group: &str, name: &str, offset: i64) {
-    peer.find_group(group).await;
+pub(crate) async fn commit(peer: &mut TestClient, group: &str, name: &str, offset: i64) {
+    peer.wait_for_coordinator(group).await;
     let topics = vec![topic(name, Uuid::ZERO, &[(0, offset)], 9)];
     assert_eq!(codes(peer, commit_request(group, topics), 9).await, [0]);
 }
 
-async fn codes(peer: &mut Peer, request: OffsetCommitRequest, version: i16) -> Vec<i16> {
-    let topics = peer.ask(request, version).await.topics;
-    topics.iter().flat_map(|topic| &topic.partitions).map(|one| one.error_code).collect()
+async fn codes(peer: &mut TestClient, request: OffsetCommitRequest, version: i16) -> Vec<i16> {
+    let topics = peer.call(request, version).await.topics;
+    topics.iter().flat_map(|topic| &topic.partitions).map(|it| it.error_code).collect()
 }
 
 /// One line per partition: name or id, index, offset, epoch, metadata, error.
-struct Fetched {
+struct FetchSummary {
     lines: Vec<String>,
     error_code: i16,
 }
 
 async fn fetch(
-    peer: &mut Peer,
+    peer: &mut TestClient,
     group: &str,
     topics: Option<&[(&str, Uuid, &[i32])]>,
     version: i16,
-) -> Fetched {
+) -> FetchSummary {
     let mut request = OffsetFetchRequest::default();
     if version < 8 {
         request.group_id = text(group);
@@ -85,64 +85,66 @@ async fn fetch(
         request.groups =
             vec![OffsetFetchRequestGroup { group_id: text(group), topics, ..Default::default() }];
     }
-    let answer = peer.ask(request, version).await;
-    read_fetched(&answer, version)
+    let response = peer.call(request, version).await;
+    summarize(&response, version)
 }
 
-fn read_fetched(answer: &OffsetFetchResponse, version: i16) -> Fetched {
-    let line = |name: &str, index: i32, offset: i64, epoch: i32, note: Option<&str>, error: i16| {
-        format!("{name}-{index} {offset} e{epoch} {:?} {error}", note.unwrap_or("(null)"))
-    };
+fn summarize(response: &OffsetFetchResponse, version: i16) -> FetchSummary {
+    let line =
+        |name: &str, index: i32, offset: i64, epoch: i32, metadata: Option<&str>, error: i16| {
+            format!("{name}-{index} {offset} e{epoch} {:?} {error}", metadata.unwrap_or("(null)"))
+        };
     let mut lines = Vec::new();
     if version < 8 {
-        for topic in &answer.topics {
-            lines.extend(topic.partitions.iter().map(|one| {
-                let (index, offset) = (one.partition_index, one.committed_offset);
-                let (epoch, note) = (one.committed_leader_epoch, one.metadata.as_deref());
-                line(&topic.name, index, offset, epoch, note, one.error_code)
+        for topic in &response.topics {
+            lines.extend(topic.partitions.iter().map(|it| {
+                let (index, offset) = (it.partition_index, it.committed_offset);
+                let (epoch, metadata) = (it.committed_leader_epoch, it.metadata.as_deref());
+                line(&topic.name, index, offset, epoch, metadata, it.error_code)
             }));
         }
-        return Fetched { lines, error_code: answer.error_code };
+        return FetchSummary { lines, error_code: response.error_code };
     }
-    let [group] = &answer.groups[..] else { panic!("one group: {answer:?}") };
+    let [group] = &response.groups[..] else { panic!("one group: {response:?}") };
     for topic in &group.topics {
         let name = if version < 10 { topic.name.to_string() } else { topic.topic_id.to_string() };
-        lines.extend(topic.partitions.iter().map(|one| {
-            let (index, offset) = (one.partition_index, one.committed_offset);
-            let (epoch, note) = (one.committed_leader_epoch, one.metadata.as_deref());
-            line(&name, index, offset, epoch, note, one.error_code)
+        lines.extend(topic.partitions.iter().map(|it| {
+            let (index, offset) = (it.partition_index, it.committed_offset);
+            let (epoch, metadata) = (it.committed_leader_epoch, it.metadata.as_deref());
+            line(&name, index, offset, epoch, metadata, it.error_code)
         }));
     }
-    Fetched { lines, error_code: group.error_code }
+    FetchSummary { lines, error_code: group.error_code }
 }
 
 #[test]
-fn what_every_version_commits_every_version_fetches() {
+fn offsets_round_trip_between_all_commit_and_fetch_versions() {
     with_broker(async |peer| {
         let id = peer.create("orders", 3).await;
-        peer.find_group("g").await;
+        peer.wait_for_coordinator("g").await;
         commit(peer, "g", "orders", 0).await;
-        for committing in versions::<OffsetCommitRequest>() {
-            let offset = i64::from(committing) * 10;
-            let topics = vec![topic("orders", id, &[(0, offset), (2, offset + 1)], committing)];
-            assert_eq!(codes(peer, commit_request("g", topics), committing).await, [0, 0]);
-            for fetching in versions::<OffsetFetchRequest>() {
-                let asked: &[i32] = &[2, 1, 0];
-                let fetched = fetch(peer, "g", Some(&[("orders", id, asked)]), fetching).await;
-                let epoch = if committing >= 6 && fetching >= 5 { 4 } else { -1 };
-                let name = if fetching < 10 { "orders".to_owned() } else { id.to_string() };
+        for commit_version in versions::<OffsetCommitRequest>() {
+            let offset = i64::from(commit_version) * 10;
+            let topics = vec![topic("orders", id, &[(0, offset), (2, offset + 1)], commit_version)];
+            assert_eq!(codes(peer, commit_request("g", topics), commit_version).await, [0, 0]);
+            for fetch_version in versions::<OffsetFetchRequest>() {
+                let requested: &[i32] = &[2, 1, 0];
+                let fetched =
+                    fetch(peer, "g", Some(&[("orders", id, requested)]), fetch_version).await;
+                let epoch = if commit_version >= 6 && fetch_version >= 5 { 4 } else { -1 };
+                let name = if fetch_version < 10 { "orders".to_owned() } else { id.to_string() };
                 let expected = [
                     format!("{name}-2 {} e{epoch} \"note\" 0", offset + 1),
                     // Without a commit: -1, and no error.
                     format!("{name}-1 -1 e-1 \"\" 0"),
                     format!("{name}-0 {offset} e{epoch} \"note\" 0"),
                 ];
-                assert_eq!(fetched.lines, expected, "v{committing}, v{fetching}");
+                assert_eq!(fetched.lines, expected, "v{commit_version}, v{fetch_version}");
                 assert_eq!(fetched.error_code, 0);
-                if fetching >= 2 {
-                    let all = fetch(peer, "g", None, fetching).await;
+                if fetch_version >= 2 {
+                    let all = fetch(peer, "g", None, fetch_version).await;
                     let expected = [&expected[2], &expected[0]];
-                    assert!(all.lines.iter().eq(expected), "v{fetching}: {:?}", all.lines);
+                    assert!(all.lines.iter().eq(expected), "v{fetch_version}: {:?}", all.lines);
                 }
             }
         }
@@ -150,7 +152,7 @@ fn what_every_version_commits_every_version_fetches() {
 }
 
 #[test]
-fn every_version_of_commit_answers_each_partition_in_the_order_of_the_request() {
+fn every_version_of_commit_returns_partitions_in_request_order() {
     with_broker(async |peer| {
         let id = peer.create("orders", 2).await;
         commit(peer, "g", "orders", 0).await;
@@ -159,26 +161,26 @@ fn every_version_of_commit_answers_each_partition_in_the_order_of_the_request() 
                 topic("missing", Uuid([9; 16]), &[(0, 1)], version),
                 topic("orders", id, &[(5, 1), (1, 2), (-1, 3), (0, 4)], version),
             ];
-            let answer = codes(peer, commit_request("g", topics), version).await;
+            let results = codes(peer, commit_request("g", topics), version).await;
             let unknown_topic = if version >= 10 { 100 } else { 3 };
-            assert_eq!(answer, [unknown_topic, 3, 0, 3, 0], "v{version}");
+            assert_eq!(results, [unknown_topic, 3, 0, 3, 0], "v{version}");
         }
     });
 }
 
 #[test]
-fn every_version_of_commit_refuses_strangers_old_generations_and_long_notes() {
+fn commit_rejects_unknown_members_wrong_generations_and_long_metadata() {
     with_broker(async |peer| {
         let id = peer.create("orders", 1).await;
         let member = become_stable(peer, "g").await;
-        peer.find_group("nobody").await;
+        peer.wait_for_coordinator("nobody").await;
         for version in versions::<OffsetCommitRequest>() {
-            let topics = |note: &str| {
+            let topics = |metadata: &str| {
                 let mut topics = vec![topic("orders", id, &[(0, 1)], version)];
-                topics[0].partitions[0].committed_metadata = Some(text(note));
+                topics[0].partitions[0].committed_metadata = Some(text(metadata));
                 topics
             };
-            for (group, member_id, generation, note, expected) in [
+            for (group, member_id, generation, metadata, expected) in [
                 ("g", member.id.clone(), 1, "", 0),
                 ("g", member.id.clone(), 9, "", 22),
                 ("g", text("stranger"), 1, "", 25),
@@ -190,7 +192,7 @@ fn every_version_of_commit_refuses_strangers_old_generations_and_long_notes() {
                 let request = OffsetCommitRequest {
                     generation_id_or_member_epoch: generation,
                     member_id,
-                    ..commit_request(group, topics(note))
+                    ..commit_request(group, topics(metadata))
                 };
                 assert_eq!(codes(peer, request, version).await, [expected], "v{version} {group}");
             }
@@ -199,7 +201,7 @@ fn every_version_of_commit_refuses_strangers_old_generations_and_long_notes() {
 }
 
 #[test]
-fn an_error_of_the_group_lies_on_partitions_in_version_1_and_on_the_group_from_version_2_on() {
+fn group_error_is_per_partition_in_version_1_and_top_level_from_version_2() {
     with_broker(async |peer| {
         let id = peer.create("orders", 1).await;
         // Nobody has looked for a coordinator: there is none.
@@ -215,7 +217,7 @@ fn an_error_of_the_group_lies_on_partitions_in_version_1_and_on_the_group_from_v
 }
 
 #[test]
-fn topics_that_do_not_exist_have_no_offsets_and_unknown_ids_are_errors() {
+fn unknown_topic_names_have_no_offsets_and_unknown_ids_are_errors() {
     with_broker(async |peer| {
         peer.create("orders", 1).await;
         commit(peer, "g", "orders", 3).await;
@@ -233,12 +235,12 @@ fn topics_that_do_not_exist_have_no_offsets_and_unknown_ids_are_errors() {
 }
 
 #[test]
-fn a_topic_that_is_created_again_does_not_inherit_offsets() {
+fn recreated_topic_does_not_inherit_offsets() {
     with_broker(async |peer| {
         peer.create("orders", 1).await;
         commit(peer, "g", "orders", 3).await;
         let topics = vec![DeleteTopicState { name: Some(text("orders")), ..Default::default() }];
-        peer.ask_newest(DeleteTopicsRequest { topics, ..Default::default() }).await;
+        peer.call_latest(DeleteTopicsRequest { topics, ..Default::default() }).await;
         let id = peer.create("orders", 1).await;
         for version in versions::<OffsetFetchRequest>() {
             let fetched = fetch(peer, "g", Some(&[("orders", id, &[0])]), version).await;
@@ -248,22 +250,22 @@ fn a_topic_that_is_created_again_does_not_inherit_offsets() {
 }
 
 #[test]
-fn offset_fetch_answers_many_groups_in_order_from_version_8_on() {
+fn batched_offset_fetch_returns_groups_in_order() {
     with_broker(async |peer| {
         peer.create("orders", 1).await;
         commit(peer, "a", "orders", 1).await;
         commit(peer, "b", "orders", 2).await;
-        peer.find_group("nobody").await;
+        peer.wait_for_coordinator("nobody").await;
         for version in 8..=10 {
-            let of = |group| OffsetFetchRequestGroup {
+            let group_request = |group| OffsetFetchRequestGroup {
                 group_id: text(group),
                 topics: None,
                 ..Default::default()
             };
-            let groups = vec![of("b"), of("nobody"), of("a")];
+            let groups = vec![group_request("b"), group_request("nobody"), group_request("a")];
             let request = OffsetFetchRequest { groups, ..Default::default() };
-            let answer = peer.ask(request, version).await.groups;
-            let offsets: Vec<(&str, Option<i64>)> = answer
+            let response = peer.call(request, version).await.groups;
+            let offsets: Vec<(&str, Option<i64>)> = response
                 .iter()
                 .map(|group| {
                     let topic = group.topics.first();
@@ -276,7 +278,7 @@ fn offset_fetch_answers_many_groups_in_order_from_version_8_on() {
 }
 
 #[test]
-fn a_group_whose_offsets_are_asked_for_a_thousand_times_is_answered_once() {
+fn duplicate_groups_in_offset_fetch_get_one_result() {
     with_broker(async |peer| {
         peer.create("orders", 1).await;
         commit(peer, "g", "orders", 3).await;
@@ -284,13 +286,13 @@ fn a_group_whose_offsets_are_asked_for_a_thousand_times_is_answered_once() {
             let group_id = text("g");
             let group = OffsetFetchRequestGroup { group_id, topics: None, ..Default::default() };
             let request = OffsetFetchRequest { groups: vec![group; 1000], ..Default::default() };
-            let answer = peer.ask(request, version).await;
-            assert_eq!(read_fetched(&answer, version).lines.len(), 1, "v{version}");
+            let response = peer.call(request, version).await;
+            assert_eq!(summarize(&response, version).lines.len(), 1, "v{version}");
         }
     });
 }
 
-async fn delete(peer: &mut Peer, group: &str, topics: &[(&str, i32)]) -> (i16, Vec<i16>) {
+async fn delete(peer: &mut TestClient, group: &str, topics: &[(&str, i32)]) -> (i16, Vec<i16>) {
     let topics = topics.iter().map(|&(name, partition_index)| OffsetDeleteRequestTopic {
         name: text(name),
         partitions: vec![OffsetDeleteRequestPartition { partition_index, ..Default::default() }],
@@ -298,27 +300,27 @@ async fn delete(peer: &mut Peer, group: &str, topics: &[(&str, i32)]) -> (i16, V
     });
     let group_id = text(group);
     let request = OffsetDeleteRequest { group_id, topics: topics.collect(), ..Default::default() };
-    let answer = peer.ask(request, 0).await;
-    let codes = answer.topics.iter().map(|topic| topic.partitions[0].error_code).collect();
-    (answer.error_code, codes)
+    let response = peer.call(request, 0).await;
+    let codes = response.topics.iter().map(|topic| topic.partitions[0].error_code).collect();
+    (response.error_code, codes)
 }
 
 #[test]
-fn offset_delete_forgets_offsets_of_partitions_that_exist() {
+fn offset_delete_removes_offsets_of_existing_partitions() {
     with_broker(async |peer| {
         let id = peer.create("orders", 1).await;
         commit(peer, "g", "orders", 3).await;
-        let asked = [("missing", 0), ("orders", 0), ("orders", 7)];
-        assert_eq!(delete(peer, "g", &asked).await, (0, vec![3, 0, 3]));
+        let requested = [("missing", 0), ("orders", 0), ("orders", 7)];
+        assert_eq!(delete(peer, "g", &requested).await, (0, vec![3, 0, 3]));
         let fetched = fetch(peer, "g", Some(&[("orders", id, &[0])]), 9).await;
         assert_eq!(fetched.lines, ["orders-0 -1 e-1 \"\" 0"]);
-        peer.find_group("nobody").await;
-        assert_eq!(delete(peer, "nobody", &asked).await, (69, Vec::new()));
+        peer.wait_for_coordinator("nobody").await;
+        assert_eq!(delete(peer, "nobody", &requested).await, (69, Vec::new()));
     });
 }
 
 async fn reset(
-    peer: &mut Peer,
+    peer: &mut TestClient,
     token: &str,
     mode: i8,
     targets: &[(&str, i32, i64)],
@@ -335,11 +337,11 @@ async fn reset(
         topics: topics.collect(),
         ..Default::default()
     };
-    peer.ask(request, 0).await
+    peer.call(request, 0).await
 }
 
 #[test]
-fn a_reset_moves_offsets_once_per_token_and_wholly_or_not_at_all() {
+fn reset_is_atomic_and_applied_once_per_token() {
     with_broker(async |peer| {
         peer.create("orders", 2).await;
         commit(peer, "g", "orders", 3).await;
@@ -350,15 +352,15 @@ fn a_reset_moves_offsets_once_per_token_and_wholly_or_not_at_all() {
         assert_eq!(codes, [0, 3]);
         assert_eq!(reset(peer, "t1", 7, &[("orders", 0, 1)]).await.error_code, 42);
 
-        let done = reset(peer, "t1", 0, &[("orders", 0, 1), ("orders", 1, 2)]).await;
-        assert_eq!((done.error_code, done.already_done), (0, false), "{done:?}");
-        let [topic] = &done.topics[..] else { panic!("one topic: {done:?}") };
-        let before: Vec<i64> = topic.partitions.iter().map(|one| one.previous_offset).collect();
-        assert_eq!(before, [3, -1]);
+        let applied = reset(peer, "t1", 0, &[("orders", 0, 1), ("orders", 1, 2)]).await;
+        assert_eq!((applied.error_code, applied.already_done), (0, false), "{applied:?}");
+        let [topic] = &applied.topics[..] else { panic!("one topic: {applied:?}") };
+        let previous: Vec<i64> = topic.partitions.iter().map(|it| it.previous_offset).collect();
+        assert_eq!(previous, [3, -1]);
         commit(peer, "g", "orders", 5).await;
         let again = reset(peer, "t1", 0, &[("orders", 0, 1)]).await;
         assert_eq!((again.error_code, again.already_done), (0, true));
-        assert_eq!(again.generation, done.generation);
+        assert_eq!(again.generation, applied.generation);
         let fetched = fetch(peer, "g", None, 9).await;
         assert_eq!(fetched.lines, ["orders-0 5 e4 \"note\" 0", "orders-1 2 e-1 \"\" 0"]);
     });

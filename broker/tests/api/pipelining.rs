@@ -8,8 +8,8 @@ use wire::{ProduceRequest, ProduceResponse, Records, frame};
 use world::World;
 use world::real::RealOptions;
 
-use crate::exchange::{Peer, text, with_broker, with_settings};
-use crate::settings::{BROKER, change};
+use crate::harness::{TestClient, text, with_broker, with_settings};
+use crate::settings::{BROKER, alter_incrementally};
 
 const REQUESTS: i32 = 300;
 /// Half of them lie on another shard: the requests that run at once leave it more than the hundred or so
@@ -18,7 +18,7 @@ const PARTITIONS: i32 = 16;
 const VERSION: i16 = 9;
 
 #[test]
-fn pipelined_batches_enter_a_partition_in_the_order_in_which_they_were_sent() {
+fn pipelined_batches_are_appended_in_send_order() {
     with_broker(async |peer| {
         peer.create("order-placed", PARTITIONS).await;
         let mut sent = Vec::new();
@@ -30,15 +30,15 @@ fn pipelined_batches_enter_a_partition_in_the_order_in_which_they_were_sent() {
         let reading = async {
             for number in 0..REQUESTS {
                 let length = reader.read_i32().await.expect("the broker answers");
-                let mut answer = vec![0; usize::try_from(length).expect("not negative")];
-                reader.read_exact(&mut answer).await.expect("the answer is whole");
-                let answer = frame::decode_response::<ProduceResponse>(answer.into(), VERSION);
-                let (correlation, response) = answer.expect("it decodes");
-                assert_eq!(correlation, number, "answers come in order");
+                let mut body = vec![0; usize::try_from(length).expect("not negative")];
+                reader.read_exact(&mut body).await.expect("the answer is whole");
+                let body = frame::decode_response::<ProduceResponse>(body.into(), VERSION);
+                let (correlation_id, response) = body.expect("it decodes");
+                assert_eq!(correlation_id, number, "answers come in order");
                 for partition in &response.responses[0].partition_responses {
-                    let found = (partition.error_code, partition.base_offset);
+                    let actual = (partition.error_code, partition.base_offset);
                     let index = partition.index;
-                    assert_eq!(found, (0, number.into()), "request {number}, partition {index}");
+                    assert_eq!(actual, (0, number.into()), "request {number}, partition {index}");
                 }
             }
         };
@@ -47,7 +47,7 @@ fn pipelined_batches_enter_a_partition_in_the_order_in_which_they_were_sent() {
 }
 
 /// Appends a record of an idempotent producer; gives the error.
-async fn append(peer: &mut Peer, producer: i64, sequence: i32) -> i16 {
+async fn append(peer: &mut TestClient, producer: i64, sequence: i32) -> i16 {
     let mut batch = BatchBuilder::new(Codec::None).producer(producer, 0, sequence);
     batch.push(&NewRecord::new("key", "value", 1));
     peer.append("orders", 0, &batch).await.error_code
@@ -55,7 +55,7 @@ async fn append(peer: &mut Peer, producer: i64, sequence: i32) -> i16 {
 
 /// Clients take its success for one of the first as well.
 #[test]
-fn a_producers_second_batch_does_not_enter_before_its_first() {
+fn second_batch_is_not_appended_before_the_rejected_first() {
     with_settings(&[("klamm.storage.limit.bytes", "1")], async |peer| {
         // The broker has yet to hear of the topic.
         assert_eq!(append(peer, 1000, 0).await, 3);
@@ -65,7 +65,7 @@ fn a_producers_second_batch_does_not_enter_before_its_first() {
         // There is no more room.
         assert_eq!(append(peer, 2000, 0).await, 56);
         let limit = [("klamm.storage.limit.bytes", 0, Some("1000000"))];
-        assert_eq!(change(peer, (BROKER, "0"), &limit, 1).await, 0);
+        assert_eq!(alter_incrementally(peer, (BROKER, "0"), &limit, 1).await, 0);
         for (producer, sequence, error) in [(2000, 1, 45), (2000, 0, 0), (2000, 1, 0), (1000, 1, 0)]
         {
             assert_eq!(append(peer, producer, sequence).await, error, "{producer} {sequence}");
@@ -75,7 +75,7 @@ fn a_producers_second_batch_does_not_enter_before_its_first() {
 
 /// Whoever led meanwhile has taken its first batch: here this broker, by another connection.
 #[test]
-fn a_producer_that_began_elsewhere_goes_on_where_its_first_batch_was_refused() {
+fn producer_continues_after_its_rejected_batch_was_appended_elsewhere() {
     with_broker(async |peer| {
         assert_eq!(append(peer, 1000, 0).await, 3);
         peer.create("orders", 1).await;

@@ -4,7 +4,7 @@ use wire::alter_partition_reassignments::request::{ReassignablePartition, Reassi
 use wire::list_partition_reassignments::request::ListPartitionReassignmentsTopics;
 use wire::{AlterPartitionReassignmentsRequest, ListPartitionReassignmentsRequest};
 
-use crate::exchange::{text, versions, with_broker};
+use crate::harness::{text, versions, with_broker};
 
 fn topic(name: &str, partitions: &[(i32, Option<&[i32]>)]) -> ReassignableTopic {
     let partitions = partitions.iter().map(|(partition_index, replicas)| ReassignablePartition {
@@ -16,7 +16,7 @@ fn topic(name: &str, partitions: &[(i32, Option<&[i32]>)]) -> ReassignableTopic 
 }
 
 #[test]
-fn every_version_moves_what_can_be_moved_and_tells_of_each_partition_why_not() {
+fn every_version_of_alter_reassignments_returns_a_result_per_partition() {
     with_broker(async |peer| {
         peer.create("orders", 4).await;
         for version in versions::<AlterPartitionReassignmentsRequest>() {
@@ -37,13 +37,13 @@ fn every_version_moves_what_can_be_moved_and_tells_of_each_partition_why_not() {
                 ],
                 ..Default::default()
             };
-            let answer = peer.ask(request, version).await;
-            assert_eq!((answer.error_code, answer.error_message), (0, None), "v{version}");
-            assert!(answer.allow_replication_factor_change);
-            let codes = answer.responses.iter().map(|topic| {
-                let partitions = topic.partitions.iter().map(|one| {
-                    assert_eq!(one.error_message.is_some(), one.error_code != 0);
-                    (one.partition_index, one.error_code)
+            let response = peer.call(request, version).await;
+            assert_eq!((response.error_code, response.error_message), (0, None), "v{version}");
+            assert!(response.allow_replication_factor_change);
+            let codes = response.responses.iter().map(|topic| {
+                let partitions = topic.partitions.iter().map(|it| {
+                    assert_eq!(it.error_message.is_some(), it.error_code != 0);
+                    (it.partition_index, it.error_code)
                 });
                 (&*topic.name, partitions.collect::<Vec<_>>())
             });
@@ -57,32 +57,32 @@ fn every_version_moves_what_can_be_moved_and_tells_of_each_partition_why_not() {
 }
 
 #[test]
-fn leave_to_change_the_replication_factor_is_told_back() {
+fn allow_replication_factor_change_is_echoed() {
     with_broker(async |peer| {
         let request = AlterPartitionReassignmentsRequest {
             allow_replication_factor_change: false,
             ..Default::default()
         };
-        let answer = peer.ask(request, 1).await;
-        assert!(!answer.allow_replication_factor_change && answer.responses.is_empty());
+        let response = peer.call(request, 1).await;
+        assert!(!response.allow_replication_factor_change && response.responses.is_empty());
     });
 }
 
 #[test]
-fn the_list_is_empty_while_nothing_moves() {
+fn list_is_empty_without_reassignments() {
     with_broker(async |peer| {
         peer.create("orders", 1).await;
-        let named = |name| ListPartitionReassignmentsTopics {
+        let selector = |name| ListPartitionReassignmentsTopics {
             name: text(name),
             partition_indexes: vec![0, 1],
             ..Default::default()
         };
         for version in versions::<ListPartitionReassignmentsRequest>() {
-            for topics in [None, Some(vec![named("orders"), named("missing")])] {
+            for topics in [None, Some(vec![selector("orders"), selector("missing")])] {
                 let request = ListPartitionReassignmentsRequest { topics, ..Default::default() };
-                let answer = peer.ask(request, version).await;
-                assert_eq!((answer.error_code, answer.error_message), (0, None));
-                assert!(answer.topics.is_empty());
+                let response = peer.call(request, version).await;
+                assert_eq!((response.error_code, response.error_message), (0, None));
+                assert!(response.topics.is_empty());
             }
         }
     });

@@ -11,7 +11,7 @@ use wire::{
     CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest, DescribeLogDirsRequest, Uuid,
 };
 
-use crate::exchange::{Peer, text, versions, with_broker, with_settings};
+use crate::harness::{TestClient, text, versions, with_broker, with_settings};
 
 fn topic(name: &str) -> CreatableTopic {
     CreatableTopic {
@@ -23,15 +23,15 @@ fn topic(name: &str) -> CreatableTopic {
 }
 
 async fn create(
-    peer: &mut Peer,
+    peer: &mut TestClient,
     topics: Vec<CreatableTopic>,
     version: i16,
 ) -> Vec<CreatableTopicResult> {
-    peer.ask(CreateTopicsRequest { topics, ..Default::default() }, version).await.topics
+    peer.call(CreateTopicsRequest { topics, ..Default::default() }, version).await.topics
 }
 
 #[test]
-fn every_version_of_create_topics_creates_with_defaults_and_tells_settings_from_version_5() {
+fn create_topics_applies_defaults_and_returns_settings_from_version_5() {
     with_settings(&[("num.partitions", "4")], async |peer| {
         for version in versions::<CreateTopicsRequest>() {
             let name = format!("made-by-v{version}");
@@ -40,8 +40,8 @@ fn every_version_of_create_topics_creates_with_defaults_and_tells_settings_from_
                 value: Some(text("5000")),
                 ..Default::default()
             };
-            let asked = CreatableTopic { configs: vec![config], ..topic(&name) };
-            let created = create(peer, vec![asked], version).await.remove(0);
+            let requested = CreatableTopic { configs: vec![config], ..topic(&name) };
+            let created = create(peer, vec![requested], version).await.remove(0);
             assert_eq!((created.error_code, &*created.name), (0, &*name), "v{version}");
             assert_eq!(created.error_message, None);
             assert_eq!(created.topic_id.is_zero(), version < 7);
@@ -49,22 +49,22 @@ fn every_version_of_create_topics_creates_with_defaults_and_tells_settings_from_
             assert_eq!(numbers, if version >= 5 { (4, 1) } else { (-1, -1) });
             let configs = created.configs.unwrap_or_default();
             if version >= 5 {
-                let retention = configs.iter().find(|one| one.name == "retention.ms").unwrap();
+                let retention = configs.iter().find(|it| it.name == "retention.ms").unwrap();
                 let value = retention.value.as_deref();
                 assert_eq!((value, retention.config_source), (Some("5000"), 1));
-                let segment = configs.iter().find(|one| one.name == "segment.bytes").unwrap();
+                let segment = configs.iter().find(|it| it.name == "segment.bytes").unwrap();
                 assert_eq!(segment.config_source, 5);
-                assert!(configs.iter().all(|one| !one.read_only && !one.is_sensitive));
+                assert!(configs.iter().all(|it| !it.read_only && !it.is_sensitive));
             }
-            let seen = peer.describe(&name).await;
-            assert_eq!((seen.error_code, seen.partitions.len()), (0, 4));
-            assert!(seen.partitions.iter().all(|partition| partition.leader_id == 0));
+            let described = peer.describe(&name).await;
+            assert_eq!((described.error_code, described.partitions.len()), (0, 4));
+            assert!(described.partitions.iter().all(|partition| partition.leader_id == 0));
         }
     });
 }
 
 #[test]
-fn each_topic_that_cannot_be_created_has_an_error_of_its_own() {
+fn create_topics_reports_errors_per_topic() {
     with_broker(async |peer| {
         peer.create("there", 1).await;
         for version in versions::<CreateTopicsRequest>() {
@@ -78,20 +78,20 @@ fn each_topic_that_cannot_be_created_has_an_error_of_its_own() {
                 broker_ids: vec![broker],
                 ..Default::default()
             };
-            let twice = topic("twice");
-            let asked = vec![
+            let duplicate = topic("twice");
+            let requested = vec![
                 topic("there"),
                 topic("not/a/name"),
                 CreatableTopic { num_partitions: 0, ..topic("none") },
                 CreatableTopic { replication_factor: 3, ..topic("many") },
                 CreatableTopic { assignments: vec![assignment(5)], ..topic("away") },
                 CreatableTopic { configs: vec![bad_config], ..topic("odd") },
-                twice.clone(),
-                twice,
+                duplicate.clone(),
+                duplicate,
             ];
-            let results = create(peer, asked, version).await;
+            let results = create(peer, requested, version).await;
             let codes: Vec<(&str, i16)> =
-                results.iter().map(|one| (&*one.name, one.error_code)).collect();
+                results.iter().map(|it| (&*it.name, it.error_code)).collect();
             let expected = [
                 ("there", 36),
                 ("not/a/name", 17),
@@ -102,13 +102,13 @@ fn each_topic_that_cannot_be_created_has_an_error_of_its_own() {
                 ("twice", 42),
             ];
             assert_eq!(codes, expected, "v{version}");
-            assert!(results.iter().all(|one| one.error_message.is_some()));
+            assert!(results.iter().all(|it| it.error_message.is_some()));
         }
     });
 }
 
 #[test]
-fn validate_only_says_the_same_and_creates_nothing() {
+fn validate_only_succeeds_without_creating() {
     with_broker(async |peer| {
         for version in versions::<CreateTopicsRequest>() {
             let request = CreateTopicsRequest {
@@ -116,7 +116,7 @@ fn validate_only_says_the_same_and_creates_nothing() {
                 validate_only: true,
                 ..Default::default()
             };
-            assert_eq!(peer.ask(request, version).await.topics[0].error_code, 0);
+            assert_eq!(peer.call(request, version).await.topics[0].error_code, 0);
             assert_eq!(peer.describe("maybe").await.error_code, 3);
         }
     });
@@ -142,27 +142,27 @@ fn every_version_of_delete_topics_deletes() {
                 ];
                 DeleteTopicsRequest { topics, ..Default::default() }
             };
-            let mut answers = peer.ask(request, version).await.responses;
-            answers.sort_by_key(|one| one.error_code);
-            let codes: Vec<i16> = answers.iter().map(|one| one.error_code).collect();
+            let mut results = peer.call(request, version).await.responses;
+            results.sort_by_key(|it| it.error_code);
+            let codes: Vec<i16> = results.iter().map(|it| it.error_code).collect();
             let expected: &[i16] = if version < 6 { &[0, 3] } else { &[0, 3, 42, 42, 100] };
             assert_eq!(codes, expected, "v{version}");
-            assert_eq!(answers[0].name.as_deref(), Some("orders"));
-            assert_eq!(answers[0].topic_id, if version < 6 { Uuid::ZERO } else { id });
-            assert_eq!(answers[1].error_message.is_some(), version >= 5);
+            assert_eq!(results[0].name.as_deref(), Some("orders"));
+            assert_eq!(results[0].topic_id, if version < 6 { Uuid::ZERO } else { id });
+            assert_eq!(results[1].error_message.is_some(), version >= 5);
             assert_eq!(peer.describe("orders").await.error_code, 3);
         }
     });
 }
 
 #[test]
-fn a_topic_that_is_created_again_is_another_one_and_empty() {
+fn recreated_topic_has_a_new_id_and_is_empty() {
     with_broker(async |peer| {
         let first = peer.create("orders", 1).await;
         assert_eq!(peer.produce("orders", 0, &[1000, 2000]).await, 0);
         let topics = vec![DeleteTopicState { name: Some(text("orders")), ..Default::default() }];
         let request = DeleteTopicsRequest { topics, timeout_ms: 10_000, ..Default::default() };
-        assert_eq!(peer.ask_newest(request).await.responses[0].error_code, 0);
+        assert_eq!(peer.call_latest(request).await.responses[0].error_code, 0);
         let second = peer.create("orders", 1).await;
         assert_ne!(first, second);
         assert_eq!(peer.offset(("orders", 0), -1, 11).await, (0, -1, 0, 0));
@@ -194,9 +194,9 @@ fn every_version_of_create_partitions_has_an_entry_for_each_topic() {
                 let topics = topics.clone();
                 let request =
                     CreatePartitionsRequest { topics, validate_only, ..Default::default() };
-                let results = peer.ask(request, version).await.results;
+                let results = peer.call(request, version).await.results;
                 let codes: Vec<(&str, i16)> =
-                    results.iter().map(|one| (&*one.name, one.error_code)).collect();
+                    results.iter().map(|it| (&*it.name, it.error_code)).collect();
                 assert_eq!(codes, [("orders", 0), ("still", 37), ("missing", 3)], "v{version}");
                 assert_eq!(results[0].error_message, None);
                 assert!(results[1].error_message.is_some());
@@ -209,7 +209,7 @@ fn every_version_of_create_partitions_has_an_entry_for_each_topic() {
 }
 
 #[test]
-fn every_version_of_describe_log_dirs_tells_sizes() {
+fn every_version_of_describe_log_dirs_returns_sizes() {
     with_broker(async |peer| {
         peer.create("orders", 2).await;
         peer.create("other", 1).await;
@@ -222,9 +222,9 @@ fn every_version_of_describe_log_dirs_tells_sizes() {
             };
             let request =
                 DescribeLogDirsRequest { topics: Some(vec![orders]), ..Default::default() };
-            let answer = peer.ask(request, version).await;
-            let [dir] = &answer.results[..] else { panic!("one log dir: {answer:?}") };
-            assert_eq!((answer.error_code, dir.error_code), (0, 0));
+            let response = peer.call(request, version).await;
+            let [dir] = &response.results[..] else { panic!("one log dir: {response:?}") };
+            assert_eq!((response.error_code, dir.error_code), (0, 0));
             assert!(dir.log_dir.ends_with("data"));
             assert_eq!(dir.total_bytes > 0 && dir.usable_bytes > 0, version >= 4);
             let [topic] = &dir.topics[..] else { panic!("one topic: {dir:?}") };
@@ -233,7 +233,7 @@ fn every_version_of_describe_log_dirs_tells_sizes() {
             assert!(partition.partition_size > 60, "{partition:?}");
             assert_eq!((partition.offset_lag, partition.is_future_key), (0, false));
             let all = DescribeLogDirsRequest { topics: None, ..Default::default() };
-            let all = peer.ask(all, version).await.results.remove(0).topics;
+            let all = peer.call(all, version).await.results.remove(0).topics;
             let counts: Vec<(&str, usize)> =
                 all.iter().map(|topic| (&*topic.name, topic.partitions.len())).collect();
             assert_eq!(counts, [("orders", 2), ("other", 1)]);

@@ -7,7 +7,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::{Broker, Running};
+use broker::{Broker, RunningBroker};
 use client::connection::Connection;
 use config::Settings;
 use tokio::sync::Notify;
@@ -17,24 +17,24 @@ use wire::{CreateTopicsRequest, ErrorCode, MetadataRequest, Str};
 use world::simulated::{HostId, Simulation, SimulationOptions, Trace};
 use world::{Bucket, World};
 
-use super::tiers::bucket::{Flawed, Flaws};
+use super::tiers::bucket::{FaultyBucket, StoreFaults};
 
 pub(crate) const PORT: u16 = 9092;
-const DATA: &str = "/data";
+const DATA_DIR: &str = "/data";
 pub(crate) const CLUSTER_ID: &str = "AAAAAAAAAAAAAAAAAAAAAQ";
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A process that runs, and the way to stop it.
 #[derive(Default)]
 struct Process {
-    running: RefCell<Option<Running>>,
+    running: RefCell<Option<RunningBroker>>,
     stop: Notify,
     /// Why it ended by itself.
     failure: RefCell<Option<String>>,
     /// Why it did not start.
     start_failure: RefCell<Option<String>>,
-    serves: Cell<bool>,
-    is_careful: Cell<bool>,
+    is_serving: Cell<bool>,
+    waits_until_safe: Cell<bool>,
 }
 
 /// Three brokers with the node ids 1 to 3, which vote; 4 to 6 can be started beside them.
@@ -43,9 +43,9 @@ pub(crate) struct Cluster {
     pub(crate) simulation: Simulation,
     hosts: Vec<HostId>,
     pub(crate) client: World,
-    more: Rc<RefCell<Vec<(&'static str, &'static str)>>>,
+    extra_settings: Rc<RefCell<Vec<(&'static str, &'static str)>>>,
     /// What is wrong with the bucket.
-    pub(crate) flaws: Arc<Flaws>,
+    pub(crate) bucket_faults: Arc<StoreFaults>,
     processes: Rc<RefCell<BTreeMap<i32, Rc<Process>>>>,
 }
 
@@ -64,7 +64,7 @@ pub(crate) fn run<T>(seed: u64, test: impl AsyncFnOnce(&Cluster) -> T) -> (T, Tr
 /// As [`run`], with settings: `{address}` in them is the broker's own, `{address-1}` that of node 1.
 pub(crate) fn run_with<T>(
     seed: u64,
-    more: &[(&'static str, &'static str)],
+    extra_settings: &[(&'static str, &'static str)],
     test: impl AsyncFnOnce(&Cluster) -> T,
 ) -> (T, Trace) {
     // What brokers log, with `RUST_LOG=broker=debug`. Another test may have begun it.
@@ -78,9 +78,11 @@ pub(crate) fn run_with<T>(
         let client = simulation.world(simulation.add_host("client"));
         // The last one: what a seed means depends on who was there before.
         hosts.push(add(6));
-        let (simulation, more) = (simulation.clone(), Rc::new(RefCell::new(more.to_vec())));
-        let (flaws, processes) = (Arc::default(), Rc::default());
-        let cluster = Cluster { simulation, hosts, client, more, flaws, processes };
+        let (simulation, extra_settings) =
+            (simulation.clone(), Rc::new(RefCell::new(extra_settings.to_vec())));
+        let (bucket_faults, processes) = (Arc::default(), Rc::default());
+        let cluster =
+            Cluster { simulation, hosts, client, extra_settings, bucket_faults, processes };
         NODES.iter().for_each(|id| cluster.start(*id));
         test(&cluster).await
     });
@@ -106,7 +108,7 @@ impl Cluster {
         let (listener, node) = (format!("PLAINTEXT://{}:{PORT}", address(id)), id.to_string());
         let rack = rack(id);
         let mut settings: config::Properties = [
-            ("log.dirs", DATA),
+            ("log.dirs", DATA_DIR),
             ("listeners", &listener),
             ("klamm.http.listener", ""),
             ("node.id", &node),
@@ -117,7 +119,7 @@ impl Cluster {
         ]
         .map(|(key, value)| (key.to_owned(), value.to_owned()))
         .into();
-        for (key, value) in &*self.more.borrow() {
+        for (key, value) in &*self.extra_settings.borrow() {
             let mut value = value.replace("{address}", &address(id).to_string());
             let (role, name) = if NODES.contains(&id) {
                 ("controller", "CONTROLLER")
@@ -135,12 +137,12 @@ impl Cluster {
 
     /// Brokers that are started from now on have this setting as well.
     pub(crate) fn set(&self, key: &'static str, value: &'static str) {
-        self.more.borrow_mut().push((key, value));
+        self.extra_settings.borrow_mut().push((key, value));
     }
 
     /// They do not have this one any more.
     pub(crate) fn unset(&self, key: &str) {
-        self.more.borrow_mut().retain(|(other, _)| *other != key);
+        self.extra_settings.borrow_mut().retain(|(other, _)| *other != key);
     }
 
     /// Starts a broker that does not run.
@@ -149,39 +151,39 @@ impl Cluster {
         self.processes.borrow_mut().insert(id, Rc::clone(&process));
         let (settings, simulation, host) =
             (self.settings(id), self.simulation.clone(), self.host(id));
-        let flaws = Arc::clone(&self.flaws);
+        let bucket_faults = Arc::clone(&self.bucket_faults);
         self.simulation.start(host, move |world| {
             Box::pin(async move {
                 let has_bucket = settings.broker.tier_bucket.is_some();
                 let bucket = has_bucket.then(|| -> Arc<dyn Bucket> {
-                    Arc::new(Flawed { inner: simulation.bucket(host), flaws })
+                    Arc::new(FaultyBucket { inner: simulation.bucket(host), faults: bucket_faults })
                 });
-                let running = match Broker::enter(world, settings, bucket).await {
+                let running = match Broker::launch(world, settings, bucket).await {
                     Ok(running) => running,
                     Err(error) => {
                         *process.start_failure.borrow_mut() = Some(error.to_string());
                         return simulation.kill(host);
                     }
                 };
-                let (failed, served) = (running.failed(), running.served());
+                let (failed, serving) = (running.failed(), running.wait_until_serving());
                 *process.running.borrow_mut() = Some(running);
-                let serves = async {
-                    served.await;
-                    process.serves.set(true);
+                let mark_serving = async {
+                    serving.await;
+                    process.is_serving.set(true);
                     std::future::pending::<()>().await;
                 };
                 tokio::select! {
                     biased;
-                    () = serves => {}
+                    () = mark_serving => {}
                     () = process.stop.notified() => {}
-                    why = failed => {
+                    reason = failed => {
                         process.running.borrow_mut().take();
-                        *process.failure.borrow_mut() = Some(why);
+                        *process.failure.borrow_mut() = Some(reason);
                         return simulation.kill(host);
                     }
                 }
                 let running = process.running.borrow_mut().take().expect("it runs");
-                if process.is_careful.get() {
+                if process.waits_until_safe.get() {
                     running.wait_until_safe().await;
                 }
                 if let Err(error) = running.stop().await {
@@ -218,15 +220,15 @@ impl Cluster {
     }
 
     /// Has a broker stop as a signal does: once the others can miss it.
-    pub(crate) fn stop_carefully(&self, id: i32) {
-        self.processes.borrow()[&id].is_careful.set(true);
+    pub(crate) fn stop_when_safe(&self, id: i32) {
+        self.processes.borrow()[&id].waits_until_safe.set(true);
         self.stop(id);
     }
 
     /// Empties the disk of a broker that does not run.
     pub(crate) fn wipe(&self, id: i32) {
         let disk = self.simulation.world(self.host(id)).disk;
-        disk.remove_dir_all(Path::new(DATA)).expect("removes");
+        disk.remove_dir_all(Path::new(DATA_DIR)).expect("removes");
     }
 
     /// Starts over with broker 1 as the only node.
@@ -244,13 +246,14 @@ impl Cluster {
     pub(crate) async fn elect_preferred(&self) {
         let request = wire::ElectLeadersRequest { topic_partitions: None, ..Default::default() };
         let connection = self.connect(2).await.expect("it listens");
-        connection.ask(&request, 5 * TIMEOUT).await.expect("it answers");
+        connection.send(&request, 5 * TIMEOUT).await.expect("it answers");
     }
 
     /// The id of a broker's data directory.
     pub(crate) fn directory(&self, id: i32) -> wire::Uuid {
         let disk = self.simulation.world(self.host(id)).disk;
-        let properties = disk.read(&Path::new(DATA).join("meta.properties")).expect("it has one");
+        let properties =
+            disk.read(&Path::new(DATA_DIR).join("meta.properties")).expect("it has one");
         let properties = String::from_utf8(properties).expect("text");
         let line = properties.lines().find_map(|line| line.strip_prefix("directory.id="));
         line.expect("it names itself").parse().expect("an id")
@@ -258,67 +261,72 @@ impl Cluster {
 
     /// Whether a broker left word that it stopped cleanly.
     pub(crate) fn is_marked_clean(&self, id: i32) -> bool {
-        let path = Path::new(DATA).join(".kafka_cleanshutdown");
+        let path = Path::new(DATA_DIR).join(".kafka_cleanshutdown");
         self.simulation.world(self.host(id)).disk.exists(&path)
     }
 
     /// Whether a broker has a file of the quorum.
     pub(crate) fn has_file(&self, id: i32, name: &str) -> bool {
-        let path = Path::new(DATA).join("__cluster_metadata").join(name);
+        let path = Path::new(DATA_DIR).join("__cluster_metadata").join(name);
         self.simulation.world(self.host(id)).disk.exists(&path)
     }
 
     /// Whether a broker serves clients.
-    pub(crate) fn serves(&self, id: i32) -> bool {
+    pub(crate) fn is_serving(&self, id: i32) -> bool {
         let processes = self.processes.borrow();
-        let serves = |it: &Rc<Process>| it.serves.get() && it.running.borrow().is_some();
-        processes.get(&id).is_some_and(serves)
+        let is_up = |it: &Rc<Process>| it.is_serving.get() && it.running.borrow().is_some();
+        processes.get(&id).is_some_and(is_up)
     }
 
     /// Who leads, as one broker has it.
-    pub(crate) fn seen_by(&self, id: i32) -> Option<i32> {
+    pub(crate) fn leader_seen_by(&self, id: i32) -> Option<i32> {
         let processes = self.processes.borrow();
-        let process = processes.get(&id).filter(|process| process.serves.get())?;
+        let process = processes.get(&id).filter(|process| process.is_serving.get())?;
         process.running.borrow().as_ref()?.controller_id()
     }
 
     /// Who leads, if all that run and are not `but` agree on one of them.
-    pub(crate) fn leader_but(&self, but: &[i32]) -> Option<i32> {
+    pub(crate) fn leader_excluding(&self, excluded: &[i32]) -> Option<i32> {
         let processes = self.processes.borrow();
-        let others = processes.iter().filter(|(id, _)| !but.contains(id));
-        let mut leaders = others.map(|(id, _)| self.seen_by(*id));
+        let others = processes.iter().filter(|(id, _)| !excluded.contains(id));
+        let mut leaders = others.map(|(id, _)| self.leader_seen_by(*id));
         let first = leaders.next()??;
-        let is_one_of_them = processes.contains_key(&first) && !but.contains(&first);
-        (is_one_of_them && leaders.all(|leader| leader == Some(first))).then_some(first)
+        let is_included = processes.contains_key(&first) && !excluded.contains(&first);
+        (is_included && leaders.all(|leader| leader == Some(first))).then_some(first)
     }
 
     pub(crate) fn leader(&self) -> Option<i32> {
-        self.leader_but(&[])
+        self.leader_excluding(&[])
     }
 
     /// Lets `condition` become true within `time`; says how long it took.
-    pub(crate) async fn within(
+    pub(crate) async fn wait_until(
         &self,
-        time: Duration,
-        what: &str,
+        timeout: Duration,
+        description: &str,
         condition: impl Fn(&Self) -> bool,
     ) -> Duration {
-        let began = self.simulation.elapsed();
+        let started_at = self.simulation.elapsed();
         while !condition(self) {
-            let passed = self.simulation.elapsed().saturating_sub(began);
-            assert!(passed < time, "seed {}: not in time: {what}", self.simulation.seed());
+            let elapsed = self.simulation.elapsed().saturating_sub(started_at);
+            assert!(
+                elapsed < timeout,
+                "seed {}: not in time: {description}",
+                self.simulation.seed()
+            );
             self.simulation.sleep(Duration::from_millis(5)).await;
         }
-        self.simulation.elapsed().saturating_sub(began)
+        self.simulation.elapsed().saturating_sub(started_at)
     }
 
     /// Waits until all that run serve and agree on a leader.
-    pub(crate) async fn settle(&self) -> i32 {
-        let all_serve = |cluster: &Self| {
+    pub(crate) async fn wait_until_ready(&self) -> i32 {
+        let all_serving = |cluster: &Self| {
             let ids: Vec<i32> = cluster.processes.borrow().keys().copied().collect();
-            ids.iter().all(|id| cluster.serves(*id)) && cluster.leader().is_some()
+            ids.iter().all(|id| cluster.is_serving(*id)) && cluster.leader().is_some()
         };
-        self.within(Duration::from_secs(20), "all serve, and agree on a leader", all_serve).await;
+        self.wait_until(Duration::from_secs(20), "all serve, and agree on a leader", all_serving)
+            .await;
         self.leader().expect("there is one")
     }
 
@@ -338,7 +346,7 @@ impl Cluster {
     pub(crate) async fn create(&self, name: &str) {
         for _ in 0..200 {
             let code = match self.leader() {
-                Some(leader) => self.create_through(leader, name).await,
+                Some(leader) => self.create_via(leader, name).await,
                 None => None,
             };
             if matches!(code, Some(ErrorCode::None | ErrorCode::TopicAlreadyExists)) {
@@ -350,7 +358,7 @@ impl Cluster {
     }
 
     /// Asks one broker to create a topic, once; says what it answered.
-    pub(crate) async fn create_through(&self, id: i32, name: &str) -> Option<ErrorCode> {
+    pub(crate) async fn create_via(&self, id: i32, name: &str) -> Option<ErrorCode> {
         let topic = CreatableTopic {
             name: Str::from(name),
             num_partitions: 1,
@@ -359,29 +367,29 @@ impl Cluster {
         };
         let request = CreateTopicsRequest { topics: vec![topic], ..Default::default() };
         let connection = self.connect(id).await.ok()?;
-        let answer = connection.ask(&request, TIMEOUT).await.ok()?;
-        ErrorCode::from_number(answer.topics.first()?.error_code)
+        let response = connection.send(&request, TIMEOUT).await.ok()?;
+        ErrorCode::from_number(response.topics.first()?.error_code)
     }
 
     /// The topics that a broker knows.
     pub(crate) async fn topics(&self, id: i32) -> Vec<String> {
         let request = MetadataRequest { topics: None, ..Default::default() };
         let Ok(connection) = self.connect(id).await else { return Vec::new() };
-        let Ok(answer) = connection.ask(&request, TIMEOUT).await else { return Vec::new() };
-        let names = answer.topics.into_iter().filter_map(|topic| topic.name);
+        let Ok(response) = connection.send(&request, TIMEOUT).await else { return Vec::new() };
+        let names = response.topics.into_iter().filter_map(|topic| topic.name);
         names.map(|name| name.to_string()).collect()
     }
 
     /// Lets a broker come to know these topics and no others.
-    pub(crate) async fn knows(&self, id: i32, topics: &[String]) {
-        let mut known = Vec::new();
+    pub(crate) async fn wait_for_topics(&self, id: i32, topics: &[String]) {
+        let mut actual = Vec::new();
         for _ in 0..400 {
-            known = self.topics(id).await;
-            if known == topics {
+            actual = self.topics(id).await;
+            if actual == topics {
                 return;
             }
             self.simulation.sleep(Duration::from_millis(25)).await;
         }
-        panic!("seed {}: node {id} knows {known:?}", self.simulation.seed());
+        panic!("seed {}: node {id} knows {actual:?}", self.simulation.seed());
     }
 }

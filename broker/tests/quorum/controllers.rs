@@ -8,10 +8,10 @@ use wire::create_topics::request::{CreatableReplicaAssignment, CreatableTopic};
 use wire::{CreateTopicsRequest, DescribeClusterRequest, ErrorCode, MetadataRequest, Str};
 
 use super::cluster::{Cluster, NODES, run_with};
-use super::upkeep::ask;
+use super::maintenance::send_to;
 
 /// Those that vote are controllers only, the others brokers only.
-const APART: [(&str, &str); 4] = [
+const DEDICATED: [(&str, &str); 4] = [
     ("process.roles", "{role}"),
     ("listeners", "{name}://{address}:9092"),
     ("controller.listener.names", "CONTROLLER"),
@@ -19,12 +19,12 @@ const APART: [(&str, &str); 4] = [
 ];
 const BROKERS: [i32; 2] = [4, 5];
 
-async fn begin(cluster: &Cluster) -> i32 {
-    let leader = cluster.settle().await;
+async fn start_brokers(cluster: &Cluster) -> i32 {
+    let leader = cluster.wait_until_ready().await;
     for id in BROKERS {
         cluster.start(id);
-        let serves = |cluster: &Cluster| cluster.serves(id);
-        cluster.within(Duration::from_secs(10), "it serves", serves).await;
+        let is_serving = |cluster: &Cluster| cluster.is_serving(id);
+        cluster.wait_until(Duration::from_secs(10), "it serves", is_serving).await;
     }
     leader
 }
@@ -43,9 +43,9 @@ fn topic(name: &str) -> NewTopic {
 }
 
 #[test]
-fn clients_hear_of_brokers_only_and_brokers_alone_hold_replicas() {
-    run_with(60, &APART, async |cluster| {
-        begin(cluster).await;
+fn controllers_are_hidden_from_clients_and_get_no_replicas() {
+    run_with(60, &DEDICATED, async |cluster| {
+        start_brokers(cluster).await;
         let admin = Admin::new(cluster.clients());
         admin.create_topic(&topic("orders"), false).await.expect("it is created");
         produce(cluster, "orders").await;
@@ -55,79 +55,80 @@ fn clients_hear_of_brokers_only_and_brokers_alone_hold_replicas() {
         for partition in metadata.topics["orders"].partitions.values() {
             assert!(partition.replicas.iter().all(|id| BROKERS.contains(id)), "{partition:?}");
         }
-        let through = BROKERS[0];
+        let via = BROKERS[0];
         let request = DescribeClusterRequest { endpoint_type: 1, ..Default::default() };
-        let described = ask(cluster, through, request).await;
+        let described = send_to(cluster, via, request).await;
         assert!(BROKERS.contains(&described.controller_id), "one that clients can reach");
         assert_eq!(described.brokers.len(), BROKERS.len());
-        let only = CreatableReplicaAssignment { broker_ids: vec![NODES[0]], ..Default::default() };
-        let wrong = CreatableTopic {
+        let on_controller =
+            CreatableReplicaAssignment { broker_ids: vec![NODES[0]], ..Default::default() };
+        let misplaced = CreatableTopic {
             name: Str::from_static("wrong"),
             num_partitions: -1,
             replication_factor: -1,
-            assignments: vec![only],
+            assignments: vec![on_controller],
             ..Default::default()
         };
-        let request = CreateTopicsRequest { topics: vec![wrong], ..Default::default() };
-        let refused = ask(cluster, through, request).await.topics.remove(0);
-        assert_eq!(refused.error_code, ErrorCode::InvalidReplicaAssignment.number());
-        let why = refused.error_message.expect("it says why");
-        assert!(why.contains("dedicated controller"), "{why}");
+        let request = CreateTopicsRequest { topics: vec![misplaced], ..Default::default() };
+        let rejected = send_to(cluster, via, request).await.topics.remove(0);
+        assert_eq!(rejected.error_code, ErrorCode::InvalidReplicaAssignment.number());
+        let message = rejected.error_message.expect("it says why");
+        assert!(message.contains("dedicated controller"), "{message}");
     });
 }
 
 #[test]
-fn brokers_go_on_when_the_active_controller_is_killed() {
-    run_with(61, &APART, async |cluster| {
-        let leader = begin(cluster).await;
+fn brokers_keep_serving_when_the_active_controller_is_killed() {
+    run_with(61, &DEDICATED, async |cluster| {
+        let leader = start_brokers(cluster).await;
         let admin = Admin::new(cluster.clients());
         admin.create_topic(&topic("before"), false).await.expect("it is created");
         cluster.kill(leader);
-        let other = |cluster: &Cluster| cluster.leader_but(&[leader]).is_some();
-        cluster.within(Duration::from_secs(2), "another leader", other).await;
+        let other = |cluster: &Cluster| cluster.leader_excluding(&[leader]).is_some();
+        cluster.wait_until(Duration::from_secs(2), "another leader", other).await;
         admin.create_topic(&topic("after"), false).await.expect("it is created");
         produce(cluster, "before").await;
         produce(cluster, "after").await;
         cluster.start(leader);
-        cluster.settle().await;
+        cluster.wait_until_ready().await;
         // It stops as any node does: for a lease, once the others can miss it.
-        cluster.stop_carefully(leader);
-        let ended = |cluster: &Cluster| !cluster.simulation.is_running(cluster.host(leader));
-        cluster.within(Duration::from_secs(20), "it stops", ended).await;
+        cluster.stop_when_safe(leader);
+        let has_exited = |cluster: &Cluster| !cluster.simulation.is_running(cluster.host(leader));
+        cluster.wait_until(Duration::from_secs(20), "it stops", has_exited).await;
         produce(cluster, "after").await;
     });
 }
 
 /// A machine that is gone says nothing, not even that its connections have ended.
 #[test]
-fn no_broker_is_fenced_when_the_machine_of_the_active_controller_is_gone() {
+fn no_broker_is_fenced_when_the_active_controller_loses_power() {
     for seed in 62..65 {
-        run_with(seed, &APART, async |cluster| {
-            let leader = begin(cluster).await;
+        run_with(seed, &DEDICATED, async |cluster| {
+            let leader = start_brokers(cluster).await;
             let admin = Admin::new(cluster.clients());
             admin.create_topic(&topic("orders"), false).await.expect("it is created");
             cluster.power_loss(leader);
             cluster.simulation.sleep(Duration::from_secs(20)).await;
             let request = MetadataRequest { topics: None, ..Default::default() };
-            let orders = ask(cluster, BROKERS[0], request).await.topics.remove(0);
-            let is_as_before = orders.partitions.iter().all(|it| it.leader_epoch == 0);
-            assert!(is_as_before, "seed {seed}: {orders:?}");
+            let orders = send_to(cluster, BROKERS[0], request).await.topics.remove(0);
+            let has_same_leaders = orders.partitions.iter().all(|it| it.leader_epoch == 0);
+            assert!(has_same_leaders, "seed {seed}: {orders:?}");
         });
     }
 }
 
 #[test]
 fn a_controller_listener_lists_the_controllers() {
-    run_with(6405, &APART, async |cluster| {
-        let leader = begin(cluster).await;
+    run_with(6405, &DEDICATED, async |cluster| {
+        let leader = start_brokers(cluster).await;
         let request = DescribeClusterRequest { endpoint_type: 2, ..Default::default() };
         for id in NODES {
-            let described = ask(cluster, id, request.clone()).await;
+            let described = send_to(cluster, id, request.clone()).await;
             assert_eq!((described.endpoint_type, described.controller_id), (2, leader));
             let listed = described.brokers.iter().map(|it| (it.broker_id, it.host.to_string()));
             assert!(listed.eq(NODES.map(|id| (id, cluster.host(id).address().to_string()))));
         }
-        let refused = ask(cluster, BROKERS[0], request).await;
-        assert_eq!(refused.error_code, ErrorCode::MismatchedEndpointType.number());
+        let rejected = send_to(cluster, BROKERS[0], request).await;
+        assert_eq!(rejected.error_code, ErrorCode::MismatchedEndpointType.number());
     });
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
-use client::admin::{NewTopic, OffsetAt};
+use client::admin::{NewTopic, OffsetSpec};
 use client::{Admin, Isolation, Producer, ProducerOptions, ProducerRecord, TopicPartition};
 use wire::produce::request::{PartitionProduceData, TopicProduceData};
 use wire::record::{BatchBuilder, Codec, Header, NewRecord};
@@ -12,9 +12,9 @@ use wire::{ErrorCode, ProduceRequest, Records, Str};
 use world::simulated::PoolLatency;
 
 use super::cluster::{Cluster, NODES, TIMEOUT, run};
+use super::maintenance::others;
 use super::tiers::bucket::elect_unclean;
-use super::topics::{create_on, in_sync, produce, reassign};
-use super::upkeep::others;
+use super::topics::{create_on, produce, reassign, wait_for_isr};
 
 const TOPIC: &str = "orders";
 
@@ -39,18 +39,18 @@ fn partition() -> TopicPartition {
 }
 
 async fn delete_below(admin: &Admin, offset: i64) -> i64 {
-    let before = BTreeMap::from([(partition(), offset)]);
-    admin.delete_records(&before).await.expect("they are deleted")[&partition()]
+    let offsets = BTreeMap::from([(partition(), offset)]);
+    admin.delete_records(&offsets).await.expect("they are deleted")[&partition()]
 }
 
-async fn offset(admin: &Admin, at: OffsetAt) -> i64 {
-    let of = [partition()].into();
-    let found = admin.list_offsets(at, &of, Isolation::Uncommitted).await;
-    found.expect("it is led")[&partition()].offset
+async fn offset(admin: &Admin, spec: OffsetSpec) -> i64 {
+    let partitions = [partition()].into();
+    let offsets = admin.list_offsets(spec, &partitions, Isolation::Uncommitted).await;
+    offsets.expect("it is led")[&partition()].offset
 }
 
 /// Sends records that come to lie in one batch.
-async fn send_together(cluster: &Cluster, records: usize) {
+async fn send_batch(cluster: &Cluster, records: usize) {
     let linger = Duration::from_millis(100);
     let producer =
         Producer::new(cluster.clients(), ProducerOptions { linger, ..Default::default() });
@@ -66,75 +66,77 @@ async fn send_together(cluster: &Cluster, records: usize) {
 }
 
 /// Files of the topic's partition that end so, on a broker.
-fn files(cluster: &Cluster, id: i32, end: &str) -> Vec<String> {
-    let folder = Path::new("/data").join(format!("{TOPIC}-0"));
+fn files(cluster: &Cluster, id: i32, suffix: &str) -> Vec<String> {
+    let dir = Path::new("/data").join(format!("{TOPIC}-0"));
     let files = cluster.simulation.disk(cluster.host(id)).files();
-    let names = files.into_iter().filter(|(path, _)| path.parent() == Some(&*folder));
+    let names = files.into_iter().filter(|(path, _)| path.parent() == Some(&*dir));
     let text = |path: &Path| path.file_name().map(|it| it.to_string_lossy().into_owned());
     let names = names.filter_map(|(path, _)| text(&path));
-    names.filter(|name| name.ends_with(end)).collect()
+    names.filter(|name| name.ends_with(suffix)).collect()
 }
 
 #[test]
-fn records_that_were_deleted_do_not_come_back_with_another_leader() {
+fn deleted_records_do_not_reappear_after_a_leader_change() {
     run(170, async |cluster| {
-        cluster.settle().await;
+        cluster.wait_until_ready().await;
         let admin = Admin::new(cluster.clients());
         create(&admin, &[]).await;
         for _ in 0..10 {
             produce(cluster, TOPIC, 1).await;
         }
         assert_eq!(delete_below(&admin, 5).await, 5);
-        let before = leader(&admin).await;
-        cluster.kill(before);
-        cluster.within(Duration::from_secs(10), "others lead", |it| it.leader().is_some()).await;
-        while leader(&admin).await == before {
+        let old_leader = leader(&admin).await;
+        cluster.kill(old_leader);
+        cluster
+            .wait_until(Duration::from_secs(10), "others lead", |it| it.leader().is_some())
+            .await;
+        while leader(&admin).await == old_leader {
             cluster.simulation.sleep(Duration::from_millis(50)).await;
         }
-        assert_eq!(offset(&admin, OffsetAt::Earliest).await, 5);
+        assert_eq!(offset(&admin, OffsetSpec::Earliest).await, 5);
     });
 }
 
 #[test]
-fn a_lost_disk_is_filled_again_though_the_log_starts_within_a_batch() {
+fn replaced_disk_is_refilled_when_the_log_starts_inside_a_batch() {
     run(173, async |cluster| {
-        let through = cluster.settle().await;
+        let via = cluster.wait_until_ready().await;
         let admin = Admin::new(cluster.clients());
         create(&admin, &[]).await;
-        send_together(cluster, 10).await;
+        send_batch(cluster, 10).await;
         let log = Path::new("/data").join(format!("{TOPIC}-0/00000000000000000000.log"));
         let read = |id| cluster.simulation.disk(cluster.host(id)).read(&log).expect("it is there");
-        let batch = Header::parse(&read(through)).expect("it has one");
+        let batch = Header::parse(&read(via)).expect("it has one");
         assert_eq!(batch.last_offset_delta, 9);
         assert_eq!(delete_below(&admin, 5).await, 5);
-        let lost = NODES.into_iter().find(|id| *id != through).expect("there are others");
-        cluster.power_loss(lost);
-        cluster.wipe(lost);
-        in_sync(cluster, through, TOPIC, 2).await;
-        cluster.start(lost);
-        in_sync(cluster, through, TOPIC, 3).await;
-        assert_eq!(read(lost), read(through));
+        let replaced = NODES.into_iter().find(|id| *id != via).expect("there are others");
+        cluster.power_loss(replaced);
+        cluster.wipe(replaced);
+        wait_for_isr(cluster, via, TOPIC, 2).await;
+        cluster.start(replaced);
+        wait_for_isr(cluster, via, TOPIC, 3).await;
+        assert_eq!(read(replaced), read(via));
     });
 }
 
 #[test]
-fn segments_go_from_every_replica() {
+fn segments_are_deleted_on_every_replica() {
     run(171, async |cluster| {
-        let any = cluster.settle().await;
+        let via = cluster.wait_until_ready().await;
         let admin = Admin::new(cluster.clients());
         create(&admin, &[("segment.bytes", "1048576"), ("file.delete.delay.ms", "0")]).await;
         produce(cluster, TOPIC, 200).await;
-        assert!(files(cluster, any, ".log").len() > 2);
+        assert!(files(cluster, via, ".log").len() > 2);
         delete_below(&admin, -1).await;
-        let one_left = |it: &Cluster| (1..=3).all(|id| files(it, id, ".log").len() == 1);
-        cluster.within(Duration::from_secs(10), "old segments are gone", one_left).await;
+        let has_one_segment = |it: &Cluster| (1..=3).all(|id| files(it, id, ".log").len() == 1);
+        cluster.wait_until(Duration::from_secs(10), "old segments are gone", has_one_segment).await;
     });
 }
 
 #[test]
-fn a_topic_that_is_created_anew_keeps_what_is_written_to_it() {
+fn recreated_topic_keeps_its_new_records() {
     run(172, async |cluster| {
-        cluster.settle().await;
+        cluster.wait_until_ready().await;
         let admin = Admin::new(cluster.clients());
         create(&admin, &[("segment.bytes", "1048576"), ("file.delete.delay.ms", "20000")]).await;
         produce(cluster, TOPIC, 100).await;
@@ -156,45 +158,49 @@ fn a_topic_that_is_created_anew_keeps_what_is_written_to_it() {
     clippy::needless_pass_by_value,
     reason = "the types of a closure's arguments are not found behind a reference"
 )]
-fn begins_anew(seed: u64, start: i64, deletes: impl AsyncFn(&Cluster, &Admin, i32)) {
+fn assert_recreated_topic_starts_empty(
+    seed: u64,
+    start: i64,
+    delete: impl AsyncFn(&Cluster, &Admin, i32),
+) {
     run(seed, async |cluster| {
-        let through = cluster.settle().await;
-        let on = others(through, through)[0];
+        let via = cluster.wait_until_ready().await;
+        let broker = others(via, via)[0];
         let admin = Admin::new(cluster.clients());
-        create_on(cluster, through, TOPIC, &[on]).await;
+        create_on(cluster, via, TOPIC, &[broker]).await;
         produce(cluster, TOPIC, 10).await;
         assert_eq!(delete_below(&admin, start).await, start);
         // Until it is on disk, and the checkpoints say so.
         cluster.simulation.sleep(Duration::from_secs(10)).await;
-        cluster.kill(on);
-        deletes(cluster, &admin, on).await;
-        create_on(cluster, through, TOPIC, &[on]).await;
+        cluster.kill(broker);
+        delete(cluster, &admin, broker).await;
+        create_on(cluster, via, TOPIC, &[broker]).await;
         produce(cluster, TOPIC, 5).await;
-        cluster.kill(on);
-        cluster.start(on);
-        cluster.settle().await;
-        assert_eq!(offset(&admin, OffsetAt::Earliest).await, 0);
-        assert_eq!(offset(&admin, OffsetAt::Latest).await, 5);
+        cluster.kill(broker);
+        cluster.start(broker);
+        cluster.wait_until_ready().await;
+        assert_eq!(offset(&admin, OffsetSpec::Earliest).await, 0);
+        assert_eq!(offset(&admin, OffsetSpec::Latest).await, 5);
     });
 }
 
 #[test]
-fn a_topic_that_was_deleted_while_a_broker_was_away_takes_nothing_from_the_next_one() {
-    begins_anew(174, 10, async |cluster, admin, on| {
+fn topic_deleted_while_its_broker_was_down_does_not_affect_its_successor() {
+    assert_recreated_topic_starts_empty(174, 10, async |cluster, admin, broker| {
         // Until the client knows.
         cluster.simulation.sleep(Duration::from_secs(1)).await;
         admin.delete_topic(TOPIC).await.expect("it is deleted");
-        cluster.start(on);
-        cluster.settle().await;
+        cluster.start(broker);
+        cluster.wait_until_ready().await;
     });
 }
 
 /// Its old folder is set aside, and so is what the checkpoints say of it.
 #[test]
-fn a_topic_that_was_created_anew_while_a_broker_was_away_gets_its_replica_there() {
+fn topic_recreated_while_a_broker_was_down_is_replicated_there() {
     run(190, async |cluster| {
-        let through = cluster.settle().await;
-        let away = others(through, through)[0];
+        let via = cluster.wait_until_ready().await;
+        let down = others(via, via)[0];
         let admin = Admin::new(cluster.clients());
         let create = async || {
             let (name, partitions, replicas) = (TOPIC.to_owned(), Some(1), Some(3));
@@ -202,28 +208,28 @@ fn a_topic_that_was_created_anew_while_a_broker_was_away_gets_its_replica_there(
             admin.create_topic(&topic, false).await.expect("it is created");
         };
         create().await;
-        in_sync(cluster, through, TOPIC, 3).await;
+        wait_for_isr(cluster, via, TOPIC, 3).await;
         produce(cluster, TOPIC, 10).await;
         // Until it is on disk, and the checkpoints say so.
         cluster.simulation.sleep(Duration::from_secs(10)).await;
-        cluster.kill(away);
+        cluster.kill(down);
         cluster.simulation.sleep(Duration::from_secs(3)).await;
         admin.delete_topic(TOPIC).await.expect("it is deleted");
         create().await;
         produce(cluster, TOPIC, 5).await;
-        cluster.start(away);
-        in_sync(cluster, through, TOPIC, 3).await;
+        cluster.start(down);
+        wait_for_isr(cluster, via, TOPIC, 3).await;
     });
 }
 
 #[test]
-fn a_damaged_log_that_is_set_aside_takes_nothing_from_the_next_one() {
-    begins_anew(175, 9, async |cluster, admin, on| {
+fn corrupt_log_that_is_moved_aside_does_not_affect_its_successor() {
+    assert_recreated_topic_starts_empty(175, 9, async |cluster, admin, broker| {
         let log = Path::new("/data").join(format!("{TOPIC}-0/00000000000000000000.log"));
-        let disk = cluster.simulation.world(cluster.host(on)).disk;
+        let disk = cluster.simulation.world(cluster.host(broker)).disk;
         disk.remove_file(&log).expect("it is there");
-        cluster.start(on);
-        cluster.settle().await;
+        cluster.start(broker);
+        cluster.wait_until_ready().await;
         admin.delete_topic(TOPIC).await.expect("it is deleted");
     });
 }
@@ -240,40 +246,45 @@ async fn append(cluster: &Cluster, id: i32, sequence: i32) -> Option<ErrorCode> 
     let topic_data = vec![TopicProduceData { name, partition_data, ..Default::default() }];
     let request = ProduceRequest { acks: -1, timeout_ms: 1000, topic_data, ..Default::default() };
     let connection = cluster.connect(id).await.expect("it listens");
-    let answer = connection.ask_at(&request, VERSION, TIMEOUT).await.expect("it answers");
-    ErrorCode::from_number(answer.responses[0].partition_responses[0].error_code)
+    let response =
+        connection.send_with_version(&request, VERSION, TIMEOUT).await.expect("it answers");
+    ErrorCode::from_number(response.responses[0].partition_responses[0].error_code)
 }
 
 /// Its client would take the success of the one behind it for its own.
 #[test]
-fn a_batch_that_came_before_the_old_files_were_gone_is_not_overtaken() {
+fn batch_rejected_during_directory_deletion_is_not_overtaken() {
     run(176, async |cluster| {
-        let through = cluster.settle().await;
-        let on = others(through, through)[0];
+        let via = cluster.wait_until_ready().await;
+        let broker = others(via, via)[0];
         let admin = Admin::new(cluster.clients());
-        create_on(cluster, through, TOPIC, &[on]).await;
+        create_on(cluster, via, TOPIC, &[broker]).await;
         produce(cluster, TOPIC, 1).await;
         let files = Duration::from_secs(2)..Duration::from_secs(3);
         let slow = PoolLatency { files, ..PoolLatency::default() };
-        cluster.simulation.set_pool_latency(cluster.host(on), slow);
+        cluster.simulation.set_pool_latency(cluster.host(broker), slow);
         admin.delete_topic(TOPIC).await.expect("it is deleted");
-        create_on(cluster, through, TOPIC, &[on]).await;
+        create_on(cluster, via, TOPIC, &[broker]).await;
         cluster.simulation.sleep(Duration::from_millis(500)).await;
-        assert_eq!(append(cluster, on, 0).await, Some(ErrorCode::NotLeaderOrFollower));
+        assert_eq!(append(cluster, broker, 0).await, Some(ErrorCode::NotLeaderOrFollower));
         cluster.simulation.sleep(Duration::from_secs(5)).await;
-        let (skips, taken) = (ErrorCode::OutOfOrderSequenceNumber, ErrorCode::None);
-        for (sequence, told) in [(1, skips), (0, taken), (1, taken)] {
-            assert_eq!(append(cluster, on, sequence).await, Some(told), "sequence {sequence}");
+        let (out_of_order, accepted) = (ErrorCode::OutOfOrderSequenceNumber, ErrorCode::None);
+        for (sequence, expected) in [(1, out_of_order), (0, accepted), (1, accepted)] {
+            assert_eq!(
+                append(cluster, broker, sequence).await,
+                Some(expected),
+                "sequence {sequence}"
+            );
         }
     });
 }
 
 /// Each of its folders waits for the checkpoints, and so does who copies a log that begins later by now.
 #[test]
-fn a_large_topic_that_is_deleted_holds_up_nobody_who_writes_to_another() {
+fn deleting_a_large_topic_does_not_stall_producers_of_another() {
     const LARGE: &str = "large";
     run(177, async |cluster| {
-        cluster.settle().await;
+        cluster.wait_until_ready().await;
         let admin = Admin::new(cluster.clients());
         create(&admin, &[]).await;
         let (name, partitions, replicas) = (LARGE.to_owned(), Some(300), Some(3));
@@ -289,53 +300,53 @@ fn a_large_topic_that_is_deleted_holds_up_nobody_who_writes_to_another() {
         let writes = async {
             let mut longest = Duration::ZERO;
             for _ in 0..500 {
-                let began = cluster.simulation.elapsed();
+                let started_at = cluster.simulation.elapsed();
                 let (topic, value) = (TOPIC.to_owned(), Some("value".into()));
                 let record = ProducerRecord { topic, value, ..Default::default() };
                 let delivery = producer.send(record).await.expect("it is taken");
                 delivery.wait().await.expect("it is written");
-                longest = longest.max(cluster.simulation.elapsed().saturating_sub(began));
+                longest = longest.max(cluster.simulation.elapsed().saturating_sub(started_at));
                 cluster.simulation.sleep(Duration::from_millis(5)).await;
             }
             longest
         };
-        let deletes = async {
+        let delete = async {
             admin.delete_topic(LARGE).await.expect("it is deleted");
             for offset in 1..=10 {
                 assert_eq!(delete_below(&admin, offset).await, offset);
             }
         };
-        let (longest, ()) = futures_util::future::join(writes, deletes).await;
+        let (longest, ()) = futures_util::future::join(writes, delete).await;
         assert!(longest < Duration::from_secs(1), "a record waited for {longest:?}");
     });
 }
 
 /// Logs of the topic with records in them that a broker has set aside.
-fn set_aside(cluster: &Cluster, id: i32) -> usize {
-    let is_aside = |path: &Path| {
+fn stray_segments(cluster: &Cluster, id: i32) -> usize {
+    let is_stray = |path: &Path| {
         let path = path.to_string_lossy();
         path.contains(TOPIC) && path.contains("-stray/") && path.ends_with(".log")
     };
     let files = cluster.simulation.disk(cluster.host(id)).files();
-    files.iter().filter(|(path, bytes)| is_aside(path) && *bytes > 0).count()
+    files.iter().filter(|(path, bytes)| is_stray(path) && *bytes > 0).count()
 }
 
 /// Nobody can tell there whether those that have it now have all of it.
 #[test]
-fn a_replica_that_was_moved_while_its_broker_was_away_is_set_aside_there() {
+fn replica_reassigned_while_its_broker_was_down_is_moved_aside() {
     run(178, async |cluster| {
-        let through = cluster.settle().await;
-        let [stays, away] = others(through, through)[..] else { unreachable!("two others") };
-        create_on(cluster, through, TOPIC, &[stays, away]).await;
+        let via = cluster.wait_until_ready().await;
+        let [remaining, down] = others(via, via)[..] else { unreachable!("two others") };
+        create_on(cluster, via, TOPIC, &[remaining, down]).await;
         produce(cluster, TOPIC, 1).await;
-        cluster.stop(away);
-        let has_ended = |it: &Cluster| !it.simulation.is_running(it.host(away));
-        cluster.within(Duration::from_secs(30), "it stops", has_ended).await;
-        assert_eq!(files(cluster, away, ".log").len(), 1);
-        reassign(cluster, through, TOPIC, &[stays]).await;
-        cluster.start(away);
-        cluster.settle().await;
-        assert_eq!((files(cluster, away, ".log").len(), set_aside(cluster, away)), (0, 1));
+        cluster.stop(down);
+        let has_exited = |it: &Cluster| !it.simulation.is_running(it.host(down));
+        cluster.wait_until(Duration::from_secs(30), "it stops", has_exited).await;
+        assert_eq!(files(cluster, down, ".log").len(), 1);
+        reassign(cluster, via, TOPIC, &[remaining]).await;
+        cluster.start(down);
+        cluster.wait_until_ready().await;
+        assert_eq!((files(cluster, down, ".log").len(), stray_segments(cluster, down)), (0, 1));
     });
 }
 
@@ -344,66 +355,66 @@ const FIRST: i32 = 4;
 const SECOND: i32 = 5;
 
 /// Makes a topic on both, of which only the first is in sync: the second one is away.
-async fn with_one_in_sync(cluster: &Cluster) -> i32 {
+async fn create_with_one_in_sync(cluster: &Cluster) -> i32 {
     [FIRST, SECOND].into_iter().for_each(|id| cluster.start(id));
-    let through = cluster.settle().await;
-    create_on(cluster, through, TOPIC, &[FIRST, SECOND]).await;
+    let via = cluster.wait_until_ready().await;
+    create_on(cluster, via, TOPIC, &[FIRST, SECOND]).await;
     produce(cluster, TOPIC, 1).await;
     // Until it is on disk, and the checkpoints say so.
     cluster.simulation.sleep(Duration::from_secs(10)).await;
     cluster.kill(SECOND);
-    in_sync(cluster, through, TOPIC, 1).await;
-    through
+    wait_for_isr(cluster, via, TOPIC, 1).await;
+    via
 }
 
 /// Both come back, and a person has whoever may lead.
-async fn goes_on_with_the_second(cluster: &Cluster, through: i32) {
+async fn recover_from_second(cluster: &Cluster, via: i32) {
     [SECOND, FIRST].into_iter().for_each(|id| cluster.start(id));
-    cluster.settle().await;
+    cluster.wait_until_ready().await;
     let admin = Admin::new(cluster.clients());
     elect_unclean(cluster, &admin, SECOND).await;
-    in_sync(cluster, through, TOPIC, 2).await;
-    assert_eq!(offset(&admin, OffsetAt::Latest).await, 1);
+    wait_for_isr(cluster, via, TOPIC, 2).await;
+    assert_eq!(offset(&admin, OffsetSpec::Latest).await, 1);
 }
 
 /// The other one would cut off all that it has, and that is all that is left.
 #[test]
-fn a_person_who_has_any_replica_lead_gets_none_with_an_empty_disk() {
+fn unclean_election_does_not_choose_a_replica_with_an_empty_disk() {
     run(179, async |cluster| {
-        let through = with_one_in_sync(cluster).await;
+        let via = create_with_one_in_sync(cluster).await;
         cluster.power_loss(FIRST);
         cluster.wipe(FIRST);
-        goes_on_with_the_second(cluster, through).await;
+        recover_from_second(cluster, via).await;
     });
 }
 
 /// Else it would lead for ever, and answer whatever is asked with an error.
 #[test]
-fn who_cannot_open_its_log_leads_no_more_though_nobody_else_is_in_sync() {
+fn leader_with_an_unreadable_log_resigns_even_as_the_only_isr_member() {
     run(180, async |cluster| {
-        let through = with_one_in_sync(cluster).await;
+        let via = create_with_one_in_sync(cluster).await;
         cluster.kill(FIRST);
         let log = Path::new("/data").join(format!("{TOPIC}-0/00000000000000000000.log"));
         // The version of the first batch.
-        let rotten = cluster.simulation.disk(cluster.host(FIRST)).rot(&log, 16, 0);
-        rotten.expect("it is that long");
-        goes_on_with_the_second(cluster, through).await;
+        let corrupted = cluster.simulation.disk(cluster.host(FIRST)).corrupt(&log, 16, 0);
+        corrupted.expect("it is that long");
+        recover_from_second(cluster, via).await;
     });
 }
 
 /// Whoever leads by a person's word may have nothing, and the move then ends as any other.
 #[test]
-fn the_only_copy_is_kept_though_its_replica_was_moved_and_an_empty_one_leads() {
+fn only_copy_is_kept_after_reassignment_to_an_empty_leader() {
     run(181, async |cluster| {
         [FIRST, SECOND].into_iter().for_each(|id| cluster.start(id));
-        let through = cluster.settle().await;
-        create_on(cluster, through, TOPIC, &[FIRST]).await;
+        let via = cluster.wait_until_ready().await;
+        create_on(cluster, via, TOPIC, &[FIRST]).await;
         produce(cluster, TOPIC, 1).await;
         cluster.power_loss(FIRST);
-        reassign(cluster, through, TOPIC, &[SECOND]).await;
+        reassign(cluster, via, TOPIC, &[SECOND]).await;
         elect_unclean(cluster, &Admin::new(cluster.clients()), SECOND).await;
         cluster.start(FIRST);
-        cluster.settle().await;
-        assert_eq!(set_aside(cluster, FIRST), 1);
+        cluster.wait_until_ready().await;
+        assert_eq!(stray_segments(cluster, FIRST), 1);
     });
 }

@@ -12,8 +12,8 @@ use wire::{DescribeQuorumRequest, ErrorCode, ListOffsetsRequest, MetadataRequest
 use world::simulated::{DiskControl, PoolLatency, Trace};
 
 use super::cluster::{Cluster, NODES, run, run_with};
-use super::topics::{create_on, in_sync, produce, reassign};
-use super::upkeep::{ask, create, is_recovered, others, until};
+use super::maintenance::{create, is_recovered, others, send_to, wait_for_broker};
+use super::topics::{create_on, produce, reassign, wait_for_isr};
 
 fn names(count: usize) -> Vec<String> {
     (0..count).map(|number| format!("topic-{number:03}")).collect()
@@ -23,132 +23,135 @@ fn names(count: usize) -> Vec<String> {
 fn a_killed_leader_is_replaced_within_two_seconds() {
     for seed in 10..15 {
         run(seed, async |cluster| {
-            let leader = cluster.settle().await;
+            let leader = cluster.wait_until_ready().await;
             cluster.create("topic-000").await;
             cluster.kill(leader);
-            let other = |cluster: &Cluster| cluster.leader_but(&[leader]).is_some();
-            let took = cluster.within(Duration::from_secs(2), "another leader", other).await;
-            assert!(took < Duration::from_secs(1), "seed {seed}: {took:?}");
+            let other = |cluster: &Cluster| cluster.leader_excluding(&[leader]).is_some();
+            let elapsed = cluster.wait_until(Duration::from_secs(2), "another leader", other).await;
+            assert!(elapsed < Duration::from_secs(1), "seed {seed}: {elapsed:?}");
             cluster.create("topic-001").await;
             cluster.start(leader);
-            cluster.settle().await;
-            cluster.knows(leader, &names(2)).await;
+            cluster.wait_until_ready().await;
+            cluster.wait_for_topics(leader, &names(2)).await;
         });
     }
 }
 
 #[test]
-fn a_leader_that_stops_hands_over() {
+fn stopping_quorum_leader_transfers_leadership() {
     run(20, async |cluster| {
-        let leader = cluster.settle().await;
+        let leader = cluster.wait_until_ready().await;
         cluster.stop(leader);
-        let goes = |cluster: &Cluster| {
-            NODES.into_iter().any(|id| id != leader && cluster.seen_by(id) != Some(leader))
+        let has_resigned = |cluster: &Cluster| {
+            NODES.into_iter().any(|id| id != leader && cluster.leader_seen_by(id) != Some(leader))
         };
-        cluster.within(Duration::from_secs(5), "it gives up", goes).await;
-        let other = |cluster: &Cluster| cluster.leader_but(&[leader]).is_some();
-        let took = cluster.within(Duration::from_secs(2), "another leader", other).await;
-        assert!(took < Duration::from_millis(100), "an election would take longer than {took:?}");
+        cluster.wait_until(Duration::from_secs(5), "it gives up", has_resigned).await;
+        let other = |cluster: &Cluster| cluster.leader_excluding(&[leader]).is_some();
+        let elapsed = cluster.wait_until(Duration::from_secs(2), "another leader", other).await;
+        assert!(
+            elapsed < Duration::from_millis(100),
+            "an election would take longer than {elapsed:?}"
+        );
     });
 }
 
 #[test]
-fn what_was_decided_outlives_a_power_loss_of_all() {
+fn committed_metadata_survives_a_power_loss_of_all_nodes() {
     for seed in 30..35 {
         run(seed, async |cluster| {
-            cluster.settle().await;
+            cluster.wait_until_ready().await;
             for name in names(5) {
                 cluster.create(&name).await;
             }
             NODES.into_iter().for_each(|id| cluster.power_loss(id));
             NODES.into_iter().for_each(|id| cluster.start(id));
-            cluster.settle().await;
+            cluster.wait_until_ready().await;
             for id in NODES {
-                cluster.knows(id, &names(5)).await;
+                cluster.wait_for_topics(id, &names(5)).await;
             }
         });
     }
 }
 
 #[test]
-fn a_leader_that_is_cut_off_decides_nothing() {
+fn isolated_quorum_leader_is_replaced() {
     run(40, async |cluster| {
-        let leader = cluster.settle().await;
+        let leader = cluster.wait_until_ready().await;
         let others = NODES.into_iter().filter(|id| *id != leader);
         for other in others {
-            cluster.simulation.cut(cluster.host(leader), cluster.host(other));
-            cluster.simulation.cut(cluster.host(other), cluster.host(leader));
+            cluster.simulation.block_link(cluster.host(leader), cluster.host(other));
+            cluster.simulation.block_link(cluster.host(other), cluster.host(leader));
         }
-        let other = |cluster: &Cluster| cluster.leader_but(&[leader]).is_some();
-        cluster.within(Duration::from_secs(3), "another leader", other).await;
+        let other = |cluster: &Cluster| cluster.leader_excluding(&[leader]).is_some();
+        cluster.wait_until(Duration::from_secs(3), "another leader", other).await;
         cluster.simulation.heal_all();
-        cluster.settle().await;
+        cluster.wait_until_ready().await;
         cluster.create("topic-000").await;
         for id in NODES {
-            cluster.knows(id, &names(1)).await;
+            cluster.wait_for_topics(id, &names(1)).await;
         }
     });
 }
 
 #[test]
-fn a_leader_that_is_cut_off_does_not_go_on_saying_that_it_leads() {
+fn isolated_quorum_leader_stops_reporting_itself_as_leader() {
     run(41, async |cluster| {
-        let leader = cluster.settle().await;
+        let leader = cluster.wait_until_ready().await;
         for other in NODES.into_iter().filter(|id| *id != leader) {
-            cluster.simulation.cut(cluster.host(leader), cluster.host(other));
-            cluster.simulation.cut(cluster.host(other), cluster.host(leader));
+            cluster.simulation.block_link(cluster.host(leader), cluster.host(other));
+            cluster.simulation.block_link(cluster.host(other), cluster.host(leader));
         }
         cluster.simulation.sleep(Duration::from_millis(600)).await;
-        let code = ask(cluster, leader, DescribeQuorumRequest::default()).await.error_code;
+        let code = send_to(cluster, leader, DescribeQuorumRequest::default()).await.error_code;
         assert_eq!(ErrorCode::from_number(code), Some(ErrorCode::NotLeaderOrFollower));
         cluster.simulation.sleep(Duration::from_secs(1)).await;
-        assert_eq!(cluster.seen_by(leader), None);
+        assert_eq!(cluster.leader_seen_by(leader), None);
         cluster.simulation.heal_all();
-        cluster.settle().await;
+        cluster.wait_until_ready().await;
     });
 }
 
 #[test]
-fn a_voter_whose_disk_has_failed_votes_no_more() {
+fn voter_with_a_failed_disk_stops_voting() {
     run(45, async |cluster| {
-        let failed = cluster.settle().await;
+        let failed = cluster.wait_until_ready().await;
         cluster.simulation.disk(cluster.host(failed)).fail_syncs(1);
-        cluster.create_through(failed, "topic-000").await;
-        let other = |cluster: &Cluster| cluster.leader_but(&[failed]).is_some();
-        cluster.within(Duration::from_secs(2), "another leader", other).await;
-        let leader = cluster.leader_but(&[failed]).expect("there is one");
+        cluster.create_via(failed, "topic-000").await;
+        let other = |cluster: &Cluster| cluster.leader_excluding(&[failed]).is_some();
+        cluster.wait_until(Duration::from_secs(2), "another leader", other).await;
+        let leader = cluster.leader_excluding(&[failed]).expect("there is one");
         // With its vote the third could lead. What it says of itself is not known to be on disk.
         cluster.kill(leader);
         cluster.simulation.sleep(Duration::from_secs(5)).await;
-        assert_eq!(cluster.leader_but(&[failed]), None);
+        assert_eq!(cluster.leader_excluding(&[failed]), None);
         cluster.kill(failed);
         cluster.start(failed);
-        cluster.settle().await;
+        cluster.wait_until_ready().await;
     });
 }
 
 #[test]
-fn a_broker_whose_metadata_cannot_be_written_ends_and_says_why() {
+fn broker_exits_with_a_reason_when_its_metadata_log_fails() {
     run(46, async |cluster| {
-        let leader = cluster.settle().await;
+        let leader = cluster.wait_until_ready().await;
         let failed = NODES.into_iter().find(|id| *id != leader).expect("there are others");
         cluster.simulation.disk(cluster.host(failed)).fail_syncs(1);
         cluster.create("topic-000").await;
-        let ended = |cluster: &Cluster| cluster.failure(failed).is_some();
-        cluster.within(Duration::from_secs(2), "it ends", ended).await;
-        let why = cluster.failure(failed).expect("it ended");
-        assert!(why.contains("stopped participating in the metadata quorum"), "{why}");
+        let has_exited = |cluster: &Cluster| cluster.failure(failed).is_some();
+        cluster.wait_until(Duration::from_secs(2), "it ends", has_exited).await;
+        let reason = cluster.failure(failed).expect("it ended");
+        assert!(reason.contains("stopped participating in the metadata quorum"), "{reason}");
         // Whoever starts it again has it back.
         cluster.start(failed);
-        cluster.settle().await;
-        cluster.knows(failed, &names(1)).await;
+        cluster.wait_until_ready().await;
+        cluster.wait_for_topics(failed, &names(1)).await;
     });
 }
 
 #[test]
-fn a_broker_that_cannot_read_a_log_ends_and_is_whole_again_after_a_start() {
+fn broker_exits_on_an_unreadable_log_and_recovers_after_a_restart() {
     run(49, async |cluster| {
-        let leader = cluster.settle().await;
+        let leader = cluster.wait_until_ready().await;
         create(cluster, leader, 1, 3).await;
         produce(cluster, "orders", 1).await;
         let failed = others(leader, leader)[0];
@@ -158,13 +161,13 @@ fn a_broker_that_cannot_read_a_log_ends_and_is_whole_again_after_a_start() {
         cluster.simulation.sleep(Duration::from_millis(50)).await;
         let disk = cluster.simulation.disk(cluster.host(failed));
         disk.fail_reads(u32::MAX);
-        let why = |cluster: &Cluster| cluster.start_failure(failed).or(cluster.failure(failed));
-        cluster.within(Duration::from_secs(5), "it ends", |it| why(it).is_some()).await;
-        let why = why(cluster).expect("it ended");
-        assert!(why.contains("cannot open"), "{why}");
+        let reason = |cluster: &Cluster| cluster.start_failure(failed).or(cluster.failure(failed));
+        cluster.wait_until(Duration::from_secs(5), "it ends", |it| reason(it).is_some()).await;
+        let reason = reason(cluster).expect("it ended");
+        assert!(reason.contains("cannot open"), "{reason}");
         disk.fail_reads(0);
         cluster.start(failed);
-        until(cluster, (leader, failed), "it is in sync", is_recovered).await;
+        wait_for_broker(cluster, (leader, failed), "it is in sync", is_recovered).await;
     });
 }
 
@@ -172,72 +175,72 @@ fn a_broker_that_cannot_read_a_log_ends_and_is_whole_again_after_a_start() {
 const BROKER: i32 = 4;
 
 /// A topic with a replica there.
-async fn with_a_replica(cluster: &Cluster) -> i32 {
-    let through = cluster.settle().await;
+async fn create_topic_with_replica(cluster: &Cluster) -> i32 {
+    let via = cluster.wait_until_ready().await;
     cluster.start(BROKER);
-    cluster.settle().await;
-    create_on(cluster, through, "topic-000", &[1, BROKER]).await;
+    cluster.wait_until_ready().await;
+    create_on(cluster, via, "topic-000", &[1, BROKER]).await;
     produce(cluster, "topic-000", 8).await;
-    in_sync(cluster, through, "topic-000", 2).await;
-    through
+    wait_for_isr(cluster, via, "topic-000", 2).await;
+    via
 }
 
 #[test]
-fn after_a_failed_sync_a_broker_proves_nothing() {
-    proves_nothing_after(|disk| disk.fail_syncs(1));
+fn failed_sync_removes_the_previous_broker_epoch() {
+    assert_epoch_file_removed_after(|disk| disk.fail_syncs(1));
 }
 
 #[test]
-fn a_sync_that_found_no_room_has_failed() {
-    proves_nothing_after(|disk| disk.fill_syncs(1));
+fn sync_that_hits_a_full_disk_counts_as_failed() {
+    assert_epoch_file_removed_after(|disk| disk.fail_syncs_with_disk_full(1));
 }
 
-fn proves_nothing_after(fault: impl Fn(&DiskControl)) {
+fn assert_epoch_file_removed_after(fault: impl Fn(&DiskControl)) {
     run(51, async |cluster| {
-        let through = with_a_replica(cluster).await;
+        let via = create_topic_with_replica(cluster).await;
         let disk = cluster.simulation.disk(cluster.host(BROKER));
-        let has_proof = || disk.files().iter().any(|(path, _)| path.ends_with("broker.epoch"));
-        assert!(has_proof());
+        let has_epoch_file = || disk.files().iter().any(|(path, _)| path.ends_with("broker.epoch"));
+        assert!(has_epoch_file());
         fault(&disk);
         produce(cluster, "topic-000", 1).await;
-        let ended = |cluster: &Cluster| !cluster.simulation.is_running(cluster.host(BROKER));
-        cluster.within(Duration::from_secs(10), "it ends", ended).await;
-        assert!(!has_proof(), "its log may lack what it says that it has");
+        let has_exited = |cluster: &Cluster| !cluster.simulation.is_running(cluster.host(BROKER));
+        cluster.wait_until(Duration::from_secs(10), "it ends", has_exited).await;
+        assert!(!has_epoch_file(), "its log may lack what it says that it has");
         cluster.start(BROKER);
-        cluster.settle().await;
-        assert!(has_proof(), "what it has now it can prove");
-        in_sync(cluster, through, "topic-000", 2).await;
+        cluster.wait_until_ready().await;
+        assert!(has_epoch_file(), "what it has now it can prove");
+        wait_for_isr(cluster, via, "topic-000", 2).await;
     });
 }
 
 #[test]
-fn a_replica_goes_from_a_full_disk_and_comes_back() {
+fn replica_can_be_removed_from_a_full_disk_and_added_again() {
     run(52, async |cluster| {
-        let through = with_a_replica(cluster).await;
+        let via = create_topic_with_replica(cluster).await;
         // Until checkpoints have been written.
         cluster.simulation.sleep(Duration::from_secs(20)).await;
         produce(cluster, "topic-000", 1).await;
         let disk = cluster.simulation.disk(cluster.host(BROKER));
         disk.set_capacity(0);
-        reassign(cluster, through, "topic-000", &[1]).await;
-        let is_gone = |_: &Cluster| {
+        reassign(cluster, via, "topic-000", &[1]).await;
+        let is_deleted = |_: &Cluster| {
             !disk.files().iter().any(|(path, _)| path.starts_with("/data/topic-000-0"))
         };
-        cluster.within(Duration::from_secs(10), "its files are gone", is_gone).await;
+        cluster.wait_until(Duration::from_secs(10), "its files are gone", is_deleted).await;
         disk.set_capacity(1 << 30);
-        reassign(cluster, through, "topic-000", &[1, BROKER]).await;
-        in_sync(cluster, through, "topic-000", 2).await;
+        reassign(cluster, via, "topic-000", &[1, BROKER]).await;
+        wait_for_isr(cluster, via, "topic-000", 2).await;
     });
 }
 
 #[test]
-fn a_flush_waits_for_room_and_a_stop_does_not() {
-    for stops in [false, true] {
+fn flush_waits_for_disk_space_but_shutdown_does_not() {
+    for should_stop in [false, true] {
         run(53, async |cluster| {
-            let through = cluster.settle().await;
+            let via = cluster.wait_until_ready().await;
             cluster.start(BROKER);
-            cluster.settle().await;
-            create_on(cluster, through, "topic-000", &[1, BROKER]).await;
+            cluster.wait_until_ready().await;
+            create_on(cluster, via, "topic-000", &[1, BROKER]).await;
             // Less than this is flushed without a file for its epochs.
             produce(cluster, "topic-000", 5).await;
             let disk = cluster.simulation.disk(cluster.host(BROKER));
@@ -247,54 +250,54 @@ fn a_flush_waits_for_room_and_a_stop_does_not() {
             disk.set_capacity(0);
             cluster.simulation.sleep(Duration::from_secs(5)).await;
             assert_eq!((cluster.failure(BROKER), is_flushed()), (None, false));
-            if stops {
+            if should_stop {
                 cluster.stop(BROKER);
-                let ended = |it: &Cluster| !it.simulation.is_running(it.host(BROKER));
-                cluster.within(Duration::from_secs(30), "it stops", ended).await;
+                let has_exited = |it: &Cluster| !it.simulation.is_running(it.host(BROKER));
+                cluster.wait_until(Duration::from_secs(30), "it stops", has_exited).await;
                 assert!(!cluster.is_marked_clean(BROKER));
                 disk.set_capacity(1 << 30);
                 cluster.start(BROKER);
             }
             disk.set_capacity(1 << 30);
-            cluster.within(Duration::from_secs(10), "it is flushed", |_| is_flushed()).await;
-            in_sync(cluster, through, "topic-000", 2).await;
+            cluster.wait_until(Duration::from_secs(10), "it is flushed", |_| is_flushed()).await;
+            wait_for_isr(cluster, via, "topic-000", 2).await;
         });
     }
 }
 
 /// Its registration is decided, and it does not live to know that: what its log holds is there all the same.
 #[test]
-fn a_broker_that_is_killed_while_it_starts_keeps_its_standing() {
+fn broker_killed_during_startup_stays_eligible_to_lead() {
     run_with(54, &[("min.insync.replicas", "2")], async |cluster| {
-        with_a_replica(cluster).await;
+        create_topic_with_replica(cluster).await;
         cluster.kill(BROKER);
-        let before = until(cluster, (2, BROKER), "it is fenced", |it| it.is_fenced).await;
+        let before = wait_for_broker(cluster, (2, BROKER), "it is fenced", |it| it.is_fenced).await;
         cluster.kill(1);
-        until(cluster, (2, 1), "so is the other", |it| it.is_fenced).await;
+        wait_for_broker(cluster, (2, 1), "so is the other", |it| it.is_fenced).await;
         let host = cluster.host(BROKER);
         let slow = Duration::from_secs(1)..Duration::from_secs(2);
         let slow = PoolLatency { files: slow.clone(), read: slow, ..PoolLatency::default() };
         cluster.simulation.set_pool_latency(host, slow);
         cluster.start(BROKER);
         let is_registered = |it: &DescribedBroker| it.broker_epoch > before.broker_epoch;
-        until(cluster, (2, BROKER), "it is registered", is_registered).await;
-        assert!(!cluster.serves(BROKER), "it has yet to open its logs");
+        wait_for_broker(cluster, (2, BROKER), "it is registered", is_registered).await;
+        assert!(!cluster.is_serving(BROKER), "it has yet to open its logs");
         cluster.kill(BROKER);
         cluster.simulation.set_pool_latency(host, PoolLatency::default());
         cluster.start(BROKER);
-        until(cluster, (2, BROKER), "it leads", |it| it.leaders == 1).await;
+        wait_for_broker(cluster, (2, BROKER), "it leads", |it| it.leaders == 1).await;
     });
 }
 
 /// Which broker leads the only partition of `orders`, as another one tells.
-async fn leader_of(cluster: &Cluster, through: i32) -> i32 {
+async fn leader_of(cluster: &Cluster, via: i32) -> i32 {
     let request = MetadataRequest { topics: None, ..Default::default() };
-    let answer = ask(cluster, through, request).await;
-    answer.topics[0].partitions[0].leader_id
+    let response = send_to(cluster, via, request).await;
+    response.topics[0].partitions[0].leader_id
 }
 
 /// What a broker says to somebody who asks where the log of `orders` ends.
-async fn end_at(cluster: &Cluster, id: i32) -> Option<ErrorCode> {
+async fn list_offsets_error(cluster: &Cluster, id: i32) -> Option<ErrorCode> {
     let partition = ListOffsetsPartition { timestamp: -1, ..Default::default() };
     let topic = ListOffsetsTopic {
         name: Str::from_static("orders"),
@@ -302,58 +305,60 @@ async fn end_at(cluster: &Cluster, id: i32) -> Option<ErrorCode> {
         ..Default::default()
     };
     let request = ListOffsetsRequest { replica_id: -1, topics: vec![topic], ..Default::default() };
-    let answer = ask(cluster, id, request).await;
-    ErrorCode::from_number(answer.topics[0].partitions[0].error_code)
+    let response = send_to(cluster, id, request).await;
+    ErrorCode::from_number(response.topics[0].partitions[0].error_code)
 }
 
 #[test]
-fn a_leader_whom_no_answer_reaches_stops_before_another_begins() {
-    stops_before_another_begins(54..60, None);
+fn leader_without_heartbeat_responses_stops_before_its_successor_starts() {
+    assert_no_leader_overlap(54..60, None);
 }
 
 /// As while brokers are restarted with a shorter one.
 #[test]
-fn the_controllers_session_counts_for_a_leader_with_a_longer_one() {
-    stops_before_another_begins(60..62, Some("20000"));
+fn controller_session_timeout_overrides_a_longer_one_on_the_leader() {
+    assert_no_leader_overlap(60..62, Some("20000"));
 }
 
-fn stops_before_another_begins(seeds: Range<u64>, session_ms: Option<&'static str>) {
+fn assert_no_leader_overlap(seeds: Range<u64>, session_ms: Option<&'static str>) {
     for seed in seeds {
         run(seed, async |cluster| {
-            let controller = cluster.settle().await;
+            let controller = cluster.wait_until_ready().await;
             let old = others(controller, controller)[0];
             if let Some(longer) = session_ms {
                 cluster.set("broker.session.timeout.ms", longer);
                 cluster.kill(old);
                 cluster.start(old);
-                assert_eq!(cluster.settle().await, controller, "seed {seed}");
-                until(cluster, (controller, old), "it may lead", |it| !it.is_fenced).await;
+                assert_eq!(cluster.wait_until_ready().await, controller, "seed {seed}");
+                wait_for_broker(cluster, (controller, old), "it may lead", |it| !it.is_fenced)
+                    .await;
             }
-            let on = [vec![old], others(controller, old)].concat();
-            create_on(cluster, controller, "orders", &on).await;
-            let led = async |cluster: &Cluster| leader_of(cluster, controller).await == old;
-            assert!(led(cluster).await, "seed {seed}: the first leads");
+            let replicas = [vec![old], others(controller, old)].concat();
+            create_on(cluster, controller, "orders", &replicas).await;
+            let is_old_leader =
+                async |cluster: &Cluster| leader_of(cluster, controller).await == old;
+            assert!(is_old_leader(cluster).await, "seed {seed}: the first leads");
             cluster.simulation.sleep(Duration::from_secs(1)).await;
-            assert_eq!(end_at(cluster, old).await, Some(ErrorCode::None));
+            assert_eq!(list_offsets_error(cluster, old).await, Some(ErrorCode::None));
             for other in others(controller, old) {
-                cluster.simulation.cut(cluster.host(other), cluster.host(old));
+                cluster.simulation.block_link(cluster.host(other), cluster.host(old));
             }
-            let began = cluster.simulation.elapsed();
-            while led(cluster).await {
+            let started_at = cluster.simulation.elapsed();
+            while is_old_leader(cluster).await {
                 cluster.simulation.sleep(Duration::from_millis(5)).await;
-                let took = cluster.simulation.elapsed().saturating_sub(began);
-                assert!(took < Duration::from_secs(5), "seed {seed}: nobody takes over");
+                let elapsed = cluster.simulation.elapsed().saturating_sub(started_at);
+                assert!(elapsed < Duration::from_secs(5), "seed {seed}: nobody takes over");
             }
-            let said = end_at(cluster, old).await;
-            assert_eq!(said, Some(ErrorCode::NotLeaderOrFollower), "seed {seed}: two lead");
+            let code = list_offsets_error(cluster, old).await;
+            assert_eq!(code, Some(ErrorCode::NotLeaderOrFollower), "seed {seed}: two lead");
         });
     }
 }
 
 #[test]
-fn a_topic_that_is_deleted_while_it_is_flushed_ends_no_broker() {
+fn deleting_a_topic_during_a_flush_does_not_crash_the_broker() {
     run(47, async |cluster| {
-        cluster.settle().await;
+        cluster.wait_until_ready().await;
         cluster.create("topic-000").await;
         let admin = Admin::new(cluster.clients());
         let topics = admin.topics(Some(&names(1))).await.expect("it is there");
@@ -370,16 +375,16 @@ fn a_topic_that_is_deleted_while_it_is_flushed_ends_no_broker() {
         admin.delete_topic("topic-000").await.expect("it is deleted");
         cluster.simulation.sleep(Duration::from_secs(5)).await;
         assert_eq!(cluster.failure(leader), None);
-        assert!(cluster.serves(leader));
+        assert!(cluster.is_serving(leader));
     });
 }
 
 /// Has a broker stop while it flushes; says whether it says that it stopped cleanly.
-async fn stops_while_it_flushes(cluster: &Cluster, failed_syncs: u32) -> bool {
+async fn stop_during_flush(cluster: &Cluster, failed_syncs: u32) -> bool {
     // It does not vote: its slow disk holds up no decision.
-    let stops = 4;
-    cluster.start(stops);
-    cluster.settle().await;
+    let stopping = 4;
+    cluster.start(stopping);
+    cluster.wait_until_ready().await;
     let admin = Admin::new(cluster.clients());
     let topic = NewTopic {
         name: "topic-000".to_owned(),
@@ -390,45 +395,45 @@ async fn stops_while_it_flushes(cluster: &Cluster, failed_syncs: u32) -> bool {
     admin.create_topic(&topic, false).await.expect("it is created");
     let slow = Duration::from_secs(5)..Duration::from_secs(6);
     let slow = PoolLatency { flush: slow, ..PoolLatency::default() };
-    cluster.simulation.set_pool_latency(cluster.host(stops), slow);
+    cluster.simulation.set_pool_latency(cluster.host(stopping), slow);
     let producer = Producer::new(cluster.clients(), ProducerOptions::default());
     let topic = "topic-000".to_owned();
     let record = ProducerRecord { topic, value: Some("value".into()), ..Default::default() };
     producer.send(record).await.expect("it is taken").wait().await.expect("it is written");
     // A flush of it begins within a second.
     cluster.simulation.sleep(Duration::from_millis(1100)).await;
-    cluster.stop(stops);
-    let disk = cluster.simulation.disk(cluster.host(stops));
+    cluster.stop(stopping);
+    let disk = cluster.simulation.disk(cluster.host(stopping));
     disk.fail_syncs(failed_syncs);
-    let has_ended = |cluster: &Cluster| !cluster.simulation.is_running(cluster.host(stops));
-    cluster.within(Duration::from_secs(60), "it has stopped", has_ended).await;
+    let has_exited = |cluster: &Cluster| !cluster.simulation.is_running(cluster.host(stopping));
+    cluster.wait_until(Duration::from_secs(60), "it has stopped", has_exited).await;
     let is_clean = disk.files().iter().any(|(path, _)| path.ends_with(".kafka_cleanshutdown"));
-    assert_eq!(is_clean, cluster.failure(stops).is_none());
+    assert_eq!(is_clean, cluster.failure(stopping).is_none());
     is_clean
 }
 
 #[test]
-fn a_broker_that_stops_while_it_flushes_closes_its_logs_after_it() {
-    run(49, async |cluster| assert!(stops_while_it_flushes(cluster, 0).await));
+fn shutdown_waits_for_a_running_flush() {
+    run(49, async |cluster| assert!(stop_during_flush(cluster, 0).await));
 }
 
 #[test]
-fn a_broker_whose_flush_fails_while_it_stops_did_not_stop_cleanly() {
-    run(49, async |cluster| assert!(!stops_while_it_flushes(cluster, 100).await));
+fn flush_failure_during_shutdown_makes_it_unclean() {
+    run(49, async |cluster| assert!(!stop_during_flush(cluster, 100).await));
 }
 
 /// Bytes of the first segment of a partition.
 pub(crate) fn log_bytes(cluster: &Cluster, id: i32, partition: &str) -> u64 {
-    let folder = Path::new("/data").join(partition);
+    let dir = Path::new("/data").join(partition);
     let files = cluster.simulation.disk(cluster.host(id)).files();
-    let log = files.iter().find(|(path, _)| *path == folder.join("00000000000000000000.log"));
+    let log = files.iter().find(|(path, _)| *path == dir.join("00000000000000000000.log"));
     log.map_or(0, |(_, bytes)| *bytes)
 }
 
 #[test]
-fn a_follower_that_is_killed_around_a_cut_keeps_its_log() {
+fn follower_killed_right_after_a_truncation_keeps_its_log() {
     run(48, async |cluster| {
-        cluster.settle().await;
+        cluster.wait_until_ready().await;
         let admin = Admin::new(cluster.clients());
         let topic = NewTopic {
             name: "topic-000".to_owned(),
@@ -451,76 +456,77 @@ fn a_follower_that_is_killed_around_a_cut_keeps_its_log() {
         produce().await;
         cluster.simulation.sleep(Duration::from_secs(1)).await;
         for other in NODES.into_iter().filter(|id| *id != leader) {
-            cluster.simulation.cut(cluster.host(leader), cluster.host(other));
-            cluster.simulation.cut(cluster.host(other), cluster.host(leader));
+            cluster.simulation.block_link(cluster.host(leader), cluster.host(other));
+            cluster.simulation.block_link(cluster.host(other), cluster.host(leader));
         }
         // Nobody else has it, and a checkpoint says that it is on disk.
         produce().await;
         cluster.simulation.sleep(Duration::from_secs(10)).await;
-        let before = log_bytes(cluster, leader, "topic-000-0");
+        let bytes_before = log_bytes(cluster, leader, "topic-000-0");
         let slow = Duration::from_millis(20)..Duration::from_millis(30);
         let slow = PoolLatency { flush: slow, ..PoolLatency::default() };
         cluster.simulation.set_pool_latency(cluster.host(leader), slow);
         cluster.simulation.heal_all();
-        let is_cut = |cluster: &Cluster| log_bytes(cluster, leader, "topic-000-0") < before;
-        cluster.within(Duration::from_secs(10), "it is cut", is_cut).await;
+        let is_truncated =
+            |cluster: &Cluster| log_bytes(cluster, leader, "topic-000-0") < bytes_before;
+        cluster.wait_until(Duration::from_secs(10), "it is cut", is_truncated).await;
         cluster.kill(leader);
         cluster.start(leader);
-        cluster.settle().await;
+        cluster.wait_until_ready().await;
         let files = cluster.simulation.disk(cluster.host(leader)).files();
-        let aside = files.iter().find(|(path, _)| path.to_string_lossy().contains("-stray"));
-        assert_eq!(aside, None, "a sound log was taken for a damaged one");
+        let stray = files.iter().find(|(path, _)| path.to_string_lossy().contains("-stray"));
+        assert_eq!(stray, None, "a sound log was taken for a damaged one");
     });
 }
 
 #[test]
-fn a_leader_that_lost_an_entry_does_not_write_another_in_its_place() {
+fn quorum_leader_that_lost_an_entry_does_not_reuse_its_id() {
     for seed in 80..90 {
         run(seed, async |cluster| {
-            let leader = cluster.settle().await;
+            let leader = cluster.wait_until_ready().await;
             // The others store what it tells them before it has stored that itself.
             let slow = Duration::from_secs(1)..Duration::from_secs(2);
             let slow = PoolLatency { flush: slow, ..PoolLatency::default() };
             let host = cluster.host(leader);
             cluster.simulation.set_pool_latency(host, slow);
-            let created = cluster.create_through(leader, "topic-000").await;
+            let created = cluster.create_via(leader, "topic-000").await;
             assert_eq!(created, Some(ErrorCode::None), "a majority is enough");
             cluster.power_loss(leader);
             cluster.simulation.set_pool_latency(host, PoolLatency::default());
             cluster.start(leader);
-            cluster.settle().await;
+            cluster.wait_until_ready().await;
             cluster.create("topic-001").await;
             for id in NODES {
-                cluster.knows(id, &names(2)).await;
+                cluster.wait_for_topics(id, &names(2)).await;
             }
         });
     }
 }
 
 /// Who is not fenced, as `through` says.
-async fn live(cluster: &Cluster, through: i32) -> Vec<i32> {
-    let answer = ask(cluster, through, MetadataRequest::default()).await;
-    answer.brokers.iter().map(|broker| broker.node_id).collect()
+async fn live_brokers(cluster: &Cluster, via: i32) -> Vec<i32> {
+    let response = send_to(cluster, via, MetadataRequest::default()).await;
+    response.brokers.iter().map(|broker| broker.node_id).collect()
 }
 
-async fn until_live(cluster: &Cluster, through: i32, expected: &[i32]) {
+async fn wait_for_live_brokers(cluster: &Cluster, via: i32, expected: &[i32]) {
     for _ in 0..200 {
-        if live(cluster, through).await == expected {
+        if live_brokers(cluster, via).await == expected {
             return;
         }
         cluster.simulation.sleep(Duration::from_millis(50)).await;
     }
-    panic!("seed {}: {:?} are live", cluster.simulation.seed(), live(cluster, through).await);
+    panic!("seed {}: {:?} are live", cluster.simulation.seed(), live_brokers(cluster, via).await);
 }
 
 #[test]
-fn brokers_that_go_together_are_all_fenced_although_a_decision_takes_long() {
+fn brokers_that_fail_together_are_all_fenced_despite_slow_commits() {
     for seed in 110..115 {
         run(seed, async |cluster| {
             cluster.start(4);
             cluster.start(5);
-            let leader = cluster.settle().await;
-            until_live(cluster, leader, &[1, 2, 3, 4, 5]).await;
+            let leader = cluster.wait_until_ready().await;
+            wait_for_live_brokers(cluster, leader, &[1, 2, 3, 4, 5]).await;
             // Longer than the lease that a leader decides with.
             let slow = Duration::from_millis(430)..Duration::from_millis(470);
             let slow = PoolLatency { flush: slow, ..PoolLatency::default() };
@@ -529,72 +535,73 @@ fn brokers_that_go_together_are_all_fenced_although_a_decision_takes_long() {
             }
             cluster.power_loss(4);
             cluster.power_loss(5);
-            until_live(cluster, leader, &NODES).await;
+            wait_for_live_brokers(cluster, leader, &NODES).await;
         });
     }
 }
 
 #[test]
-fn a_fence_that_could_not_be_decided_is_asked_for_again() {
+fn failed_fencing_is_retried() {
     for seed in 115..120 {
         run(seed, async |cluster| {
             cluster.start(4);
-            let leader = cluster.settle().await;
-            until_live(cluster, leader, &[1, 2, 3, 4]).await;
+            let leader = cluster.wait_until_ready().await;
+            wait_for_live_brokers(cluster, leader, &[1, 2, 3, 4]).await;
             let others = NODES.into_iter().filter(|id| *id != leader);
             // No majority decides anything while the session of 4 ends.
             others.clone().chain([4]).for_each(|id| cluster.kill(id));
             cluster.simulation.sleep(Duration::from_secs(4)).await;
             others.for_each(|id| cluster.start(id));
-            cluster.settle().await;
-            until_live(cluster, leader, &NODES).await;
+            cluster.wait_until_ready().await;
+            wait_for_live_brokers(cluster, leader, &NODES).await;
         });
     }
 }
 
 #[test]
-fn a_broker_that_goes_while_its_heartbeat_waits_for_a_decision_is_fenced() {
-    const ALONE: &[(&str, &str)] = &[("controller.quorum.voters", "1@10.0.0.1:9092")];
+fn broker_that_dies_with_a_heartbeat_in_flight_is_fenced() {
+    const SINGLE_VOTER: &[(&str, &str)] = &[("controller.quorum.voters", "1@10.0.0.1:9092")];
     for seed in 126..130 {
-        run_with(seed, ALONE, async |cluster| {
-            cluster.settle().await;
-            until_live(cluster, 1, &NODES).await;
+        run_with(seed, SINGLE_VOTER, async |cluster| {
+            cluster.wait_until_ready().await;
+            wait_for_live_brokers(cluster, 1, &NODES).await;
             let slow = Duration::from_millis(2500)..Duration::from_millis(3500);
             let slow = PoolLatency { flush: slow, ..PoolLatency::default() };
             cluster.simulation.set_pool_latency(cluster.host(1), slow);
-            let goes = async {
+            let crash = async {
                 cluster.simulation.sleep(Duration::from_secs(1)).await;
                 cluster.kill(3);
                 // Its connection ends, and nobody is there any more who could refuse another.
                 cluster.simulation.sleep(Duration::from_millis(5)).await;
-                cluster.simulation.cut(cluster.host(1), cluster.host(3));
-                cluster.simulation.cut(cluster.host(3), cluster.host(1));
+                cluster.simulation.block_link(cluster.host(1), cluster.host(3));
+                cluster.simulation.block_link(cluster.host(3), cluster.host(1));
             };
-            futures_util::future::join(cluster.create_through(1, "topic-000"), goes).await;
+            futures_util::future::join(cluster.create_via(1, "topic-000"), crash).await;
             cluster.simulation.set_pool_latency(cluster.host(1), PoolLatency::default());
-            until_live(cluster, 1, &[1, 2]).await;
+            wait_for_live_brokers(cluster, 1, &[1, 2]).await;
         });
     }
 }
 
 #[test]
-fn a_slow_disk_of_the_controller_fences_nobody() {
-    const ALONE: &[(&str, &str)] = &[("controller.quorum.voters", "1@10.0.0.1:9092")];
+fn slow_controller_disk_does_not_fence_brokers() {
+    const SINGLE_VOTER: &[(&str, &str)] = &[("controller.quorum.voters", "1@10.0.0.1:9092")];
     for seed in 120..125 {
-        run_with(seed, ALONE, async |cluster| {
-            cluster.settle().await;
-            until_live(cluster, 1, &NODES).await;
+        run_with(seed, SINGLE_VOTER, async |cluster| {
+            cluster.wait_until_ready().await;
+            wait_for_live_brokers(cluster, 1, &NODES).await;
             create(cluster, 1, 6, 3).await;
             let slow = Duration::from_millis(2500)..Duration::from_millis(3500);
             let slow = PoolLatency { flush: slow, ..PoolLatency::default() };
             cluster.simulation.set_pool_latency(cluster.host(1), slow);
             for name in names(3) {
                 // Whoever asked has given up before it is decided.
-                assert_eq!(cluster.create_through(1, &name).await, None);
+                assert_eq!(cluster.create_via(1, &name).await, None);
                 cluster.simulation.sleep(Duration::from_secs(5)).await;
             }
-            let answer = ask(cluster, 1, MetadataRequest { topics: None, ..Default::default() });
-            let topics = answer.await.topics;
+            let response =
+                send_to(cluster, 1, MetadataRequest { topics: None, ..Default::default() });
+            let topics = response.await.topics;
             let orders = topics.iter().find(|topic| topic.name.as_deref() == Some("orders"));
             let mut partitions = orders.expect("it is there").partitions.iter();
             assert!(partitions.all(|it| it.leader_epoch == 0), "seed {seed}: {orders:?}");
@@ -603,17 +610,17 @@ fn a_slow_disk_of_the_controller_fences_nobody() {
 }
 
 /// Some of everything, from a seed; all three know the same in the end.
-async fn storm(cluster: &Cluster) {
+async fn random_faults(cluster: &Cluster) {
     let mut random = cluster.simulation.random("quorum");
-    cluster.settle().await;
+    cluster.wait_until_ready().await;
     let mut created = 0;
     for _ in 0..6 {
         for id in NODES {
-            let most = Duration::from_millis([10, 10, 300][random.index(3)]);
-            let slow = PoolLatency { flush: Duration::ZERO..most, ..PoolLatency::default() };
+            let max_latency = Duration::from_millis([10, 10, 300][random.index(3)]);
+            let slow = PoolLatency { flush: Duration::ZERO..max_latency, ..PoolLatency::default() };
             cluster.simulation.set_pool_latency(cluster.host(id), slow);
         }
-        for _ in 0..random.within(1..4) {
+        for _ in 0..random.in_range(1..4) {
             cluster.create(&names(created + 1)[created]).await;
             created += 1;
         }
@@ -623,29 +630,29 @@ async fn storm(cluster: &Cluster) {
             1 => cluster.power_loss(victim),
             2 => NODES.into_iter().for_each(|id| cluster.power_loss(id)),
             _ => NODES.into_iter().filter(|id| *id != victim).for_each(|id| {
-                cluster.simulation.cut(cluster.host(victim), cluster.host(id));
+                cluster.simulation.block_link(cluster.host(victim), cluster.host(id));
             }),
         }
-        let pause = Duration::from_millis(random.within(0..3000));
-        cluster.simulation.sleep(pause).await;
+        let delay = Duration::from_millis(random.in_range(0..3000));
+        cluster.simulation.sleep(delay).await;
         cluster.simulation.heal_all();
         for id in NODES {
             if !cluster.simulation.is_running(cluster.host(id)) {
                 cluster.start(id);
             }
         }
-        cluster.settle().await;
+        cluster.wait_until_ready().await;
     }
     for id in NODES {
-        cluster.knows(id, &names(created)).await;
+        cluster.wait_for_topics(id, &names(created)).await;
     }
 }
 
 #[test]
-fn nothing_decided_is_lost_and_one_seed_gives_one_trace() {
+fn random_faults_lose_no_metadata_and_runs_are_deterministic() {
     let mut hashes: Vec<u64> = Vec::new();
     for seed in 50..56 {
-        let traces: [Trace; 2] = [run(seed, storm).1, run(seed, storm).1];
+        let traces: [Trace; 2] = [run(seed, random_faults).1, run(seed, random_faults).1];
         assert_eq!(traces[0].first_difference(&traces[1]), None, "seed {seed}");
         println!("seed {seed}: {} events", traces[0].events());
         hashes.push(traces[0].hash());
@@ -656,13 +663,13 @@ fn nothing_decided_is_lost_and_one_seed_gives_one_trace() {
 }
 
 #[test]
-fn a_producer_finds_who_took_over_from_a_broker_that_is_gone() {
+fn producer_finds_the_successor_of_a_killed_leader() {
     run(63, async |cluster| {
-        let through = cluster.settle().await;
-        let gone = others(through, through)[0];
-        let others = others(through, gone);
-        create_on(cluster, through, "topic-000", &[vec![gone], others.clone()].concat()).await;
-        create_on(cluster, through, "topic-001", &others).await;
+        let via = cluster.wait_until_ready().await;
+        let killed = others(via, via)[0];
+        let others = others(via, killed);
+        create_on(cluster, via, "topic-000", &[vec![killed], others.clone()].concat()).await;
+        create_on(cluster, via, "topic-001", &others).await;
         let producer = Producer::new(cluster.clients(), ProducerOptions::default());
         let send = async |topic: &str| {
             let value = Some("value".into());
@@ -670,7 +677,7 @@ fn a_producer_finds_who_took_over_from_a_broker_that_is_gone() {
             producer.send(record).await.expect("it is taken").wait().await
         };
         send("topic-000").await.expect("it is written");
-        cluster.kill(gone);
+        cluster.kill(killed);
         cluster.simulation.sleep(Duration::from_secs(5)).await;
         // What it asks for this one tells who is there now.
         send("topic-001").await.expect("it is written");

@@ -15,13 +15,13 @@ const NAME: &str = "klamm.metadata.version";
 const UNSUPPORTED_VERSION: i16 = 35;
 const INVALID_UPDATE_VERSION: i16 = 95;
 
-async fn ask<R: Request>(cluster: &Cluster, id: i32, request: R) -> R::Response {
+async fn send_to<R: Request>(cluster: &Cluster, id: i32, request: R) -> R::Response {
     let connection = cluster.connect(id).await.expect("it listens");
-    connection.ask(&request, TIMEOUT).await.expect("it answers")
+    connection.send(&request, TIMEOUT).await.expect("it answers")
 }
 
 /// Has a broker whose build knows level 1 alone ask to be registered; gives the code.
-async fn older_build_registers(cluster: &Cluster, leader: i32) -> i16 {
+async fn register_older_build(cluster: &Cluster, leader: i32) -> i16 {
     let feature = Feature {
         name: Str::from_static(NAME),
         min_supported_version: 1,
@@ -46,12 +46,13 @@ async fn older_build_registers(cluster: &Cluster, leader: i32) -> i16 {
     };
     let connection = cluster.connect(leader).await.expect("it listens");
     // What brokers ask of each other is not advertised.
-    let newest = *BrokerRegistrationRequest::API_KEY.versions().end();
-    let answer = connection.ask_at(&request, newest, TIMEOUT).await.expect("it answers");
-    answer.error_code
+    let version = *BrokerRegistrationRequest::API_KEY.versions().end();
+    let response =
+        connection.send_with_version(&request, version, TIMEOUT).await.expect("it answers");
+    response.error_code
 }
 
-async fn finalize(cluster: &Cluster, through: i32, level: i16, upgrade_type: i8) -> i16 {
+async fn finalize(cluster: &Cluster, via: i32, level: i16, upgrade_type: i8) -> i16 {
     let update = FeatureUpdateKey {
         feature: Str::from_static(NAME),
         max_version_level: level,
@@ -59,54 +60,56 @@ async fn finalize(cluster: &Cluster, through: i32, level: i16, upgrade_type: i8)
         ..Default::default()
     };
     let request = UpdateFeaturesRequest { feature_updates: vec![update], ..Default::default() };
-    ask(cluster, through, request).await.error_code
+    send_to(cluster, via, request).await.error_code
 }
 
 #[test]
-fn a_broker_of_an_older_build_joins_until_the_level_is_finalized() {
+fn older_build_can_register_only_while_its_level_is_finalized() {
     run(90, async |cluster| {
-        let leader = cluster.settle().await;
-        assert_eq!(older_build_registers(cluster, leader).await, UNSUPPORTED_VERSION);
+        let leader = cluster.wait_until_ready().await;
+        assert_eq!(register_older_build(cluster, leader).await, UNSUPPORTED_VERSION);
         // Through any broker.
         let other = NODES.into_iter().find(|id| *id != leader).expect("there are three");
         assert_eq!(finalize(cluster, other, 1, 2).await, 0);
-        assert_eq!(older_build_registers(cluster, leader).await, UNSUPPORTED_VERSION);
+        assert_eq!(register_older_build(cluster, leader).await, UNSUPPORTED_VERSION);
         let admin = client::Admin::new(cluster.clients());
-        let downgrade = client::admin::LevelChange::SafeDowngrade;
+        let downgrade = client::admin::UpgradeType::SafeDowngrade;
         for feature in engine::metadata::FEATURES.iter().filter(|it| it.name != NAME) {
             admin.update_feature(feature.name, 0, downgrade, false).await.expect("it is unused");
         }
-        assert_eq!(older_build_registers(cluster, leader).await, 0, "level 1 is finalized");
+        assert_eq!(register_older_build(cluster, leader).await, 0, "level 1 is finalized");
         assert_eq!(finalize(cluster, other, 2, 1).await, INVALID_UPDATE_VERSION);
-        let said = ask(cluster, leader, DescribeBrokersRequest::default()).await;
+        let described = send_to(cluster, leader, DescribeBrokersRequest::default()).await;
         let levels = |id| {
-            let broker = said.brokers.iter().find(|it| it.broker_id == id);
+            let broker = described.brokers.iter().find(|it| it.broker_id == id);
             broker.map(|it| (it.features[0].min_level, it.features[0].max_level))
         };
         assert_eq!((levels(leader), levels(9)), (Some((1, 5)), Some((1, 1))));
-        let gone = UnregisterBrokerRequest { broker_id: 9, ..Default::default() };
-        assert_eq!(ask(cluster, other, gone).await.error_code, 0);
+        let unregister = UnregisterBrokerRequest { broker_id: 9, ..Default::default() };
+        assert_eq!(send_to(cluster, other, unregister).await.error_code, 0);
         assert_eq!(finalize(cluster, other, 2, 1).await, 0);
-        assert_eq!(older_build_registers(cluster, leader).await, UNSUPPORTED_VERSION);
+        assert_eq!(register_older_build(cluster, leader).await, UNSUPPORTED_VERSION);
         // It holds over a change of the controller, and of those who are there nobody is refused.
         cluster.kill(leader);
-        let next = cluster.settle().await;
-        assert_eq!(older_build_registers(cluster, next).await, UNSUPPORTED_VERSION);
+        let next = cluster.wait_until_ready().await;
+        assert_eq!(register_older_build(cluster, next).await, UNSUPPORTED_VERSION);
         cluster.start(leader);
-        cluster.settle().await;
+        cluster.wait_until_ready().await;
     });
 }
 
 #[test]
-fn an_older_build_finds_nothing_that_it_cannot_read_once_the_level_is_lowered() {
+fn downgrade_writes_a_snapshot_that_an_older_build_can_read() {
     run(91, async |cluster| {
-        let leader = cluster.settle().await;
-        let have_snapshots = |cluster: &Cluster| {
+        let leader = cluster.wait_until_ready().await;
+        let snapshot_count = |cluster: &Cluster| {
             NODES.into_iter().filter(|id| cluster.has_file(*id, "quorum.snapshot")).count()
         };
-        assert_eq!(have_snapshots(cluster), 0, "what was decided is in the logs");
+        assert_eq!(snapshot_count(cluster), 0, "what was decided is in the logs");
         assert_eq!(finalize(cluster, leader, 1, 2).await, 0);
-        let all = |cluster: &Cluster| have_snapshots(cluster) == NODES.len();
-        cluster.within(Duration::from_secs(5), "a snapshot on each voter", all).await;
+        let all_have_snapshots = |cluster: &Cluster| snapshot_count(cluster) == NODES.len();
+        cluster
+            .wait_until(Duration::from_secs(5), "a snapshot on each voter", all_have_snapshots)
+            .await;
     });
 }

@@ -21,7 +21,7 @@ use super::topics::{create_on, produce};
 
 const TOPIC: &str = "topic-000";
 /// Nothing is answered from memory.
-const NO_TAIL: (&str, &str) = ("klamm.tail.cache.bytes", "0");
+const NO_TAIL_CACHE: (&str, &str) = ("klamm.tail.cache.bytes", "0");
 /// Names topics, as does a Produce of this version.
 const VERSION: i16 = 12;
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -29,7 +29,7 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 /// What a broker answers a consumer that wants a few batches from an offset on.
 async fn fetch(
     cluster: &Cluster,
-    at: i32,
+    broker: i32,
     fetch_offset: i64,
     (min_bytes, max_wait_ms): (i32, i32),
 ) -> PartitionData {
@@ -47,9 +47,9 @@ async fn fetch(
         topics: vec![topic],
         ..Default::default()
     };
-    let connection = cluster.connect(at).await.expect("it listens");
-    let answer = connection.ask_at(&request, VERSION, TIMEOUT).await;
-    answer.expect("it answers").responses.remove(0).partitions.remove(0)
+    let connection = cluster.connect(broker).await.expect("it listens");
+    let response = connection.send_with_version(&request, VERSION, TIMEOUT).await;
+    response.expect("it answers").responses.remove(0).partitions.remove(0)
 }
 
 /// A batch of one record.
@@ -65,23 +65,23 @@ async fn append(connection: &Connection, batch: Bytes) -> PartitionProduceRespon
     let name = Str::from_static(TOPIC);
     let topic_data = vec![TopicProduceData { name, partition_data, ..Default::default() }];
     let request = ProduceRequest { acks: -1, timeout_ms: 5000, topic_data, ..Default::default() };
-    let answer = connection.ask_at(&request, VERSION, TIMEOUT).await;
-    answer.expect("it answers").responses.remove(0).partition_responses.remove(0)
+    let response = connection.send_with_version(&request, VERSION, TIMEOUT).await;
+    response.expect("it answers").responses.remove(0).partition_responses.remove(0)
 }
 
 #[test]
-fn who_waits_for_the_disk_leaves_memory_for_the_others() {
-    run_with(150, &[NO_TAIL, ("klamm.memory.bytes", "8388608")], async |cluster| {
-        let through = cluster.settle().await;
-        create_on(cluster, through, TOPIC, &[through]).await;
+fn fetch_that_waits_for_the_disk_leaves_memory_for_others() {
+    run_with(150, &[NO_TAIL_CACHE, ("klamm.memory.bytes", "8388608")], async |cluster| {
+        let via = cluster.wait_until_ready().await;
+        create_on(cluster, via, TOPIC, &[via]).await;
         produce(cluster, TOPIC, 64).await;
         // Until its files are closed: then every read waits.
         cluster.simulation.sleep(Duration::from_secs(100)).await;
         let slow = Duration::from_millis(400)..Duration::from_millis(500);
         let slow = PoolLatency { read: slow, ..PoolLatency::default() };
-        cluster.simulation.set_pool_latency(cluster.host(through), slow);
-        for answer in join_all((0..4).map(|_| fetch(cluster, through, 0, (0, 0)))).await {
-            let bytes = answer.records.map(Records::into_bytes).unwrap_or_default();
+        cluster.simulation.set_pool_latency(cluster.host(via), slow);
+        for response in join_all((0..4).map(|_| fetch(cluster, via, 0, (0, 0)))).await {
+            let bytes = response.records.map(Records::into_bytes).unwrap_or_default();
             let batches = Batches::new(&bytes).count();
             assert!(batches > 1, "{batches} batches in {} bytes", bytes.len());
         }
@@ -89,40 +89,40 @@ fn who_waits_for_the_disk_leaves_memory_for_the_others() {
 }
 
 #[test]
-fn who_waits_for_much_hears_of_the_last_of_it() {
+fn fetch_with_a_large_min_bytes_is_woken_by_the_last_batch() {
     run(151, async |cluster| {
-        let through = cluster.settle().await;
-        create_on(cluster, through, TOPIC, &NODES).await;
+        let via = cluster.wait_until_ready().await;
+        create_on(cluster, via, TOPIC, &NODES).await;
         produce(cluster, TOPIC, 3).await;
-        let all = i32::try_from(3 * batch().len()).expect("it is small");
+        let total_bytes = i32::try_from(3 * batch().len()).expect("it is small");
         let connection = cluster.connect(1).await.expect("it listens");
         let append_after = async |ms| {
             cluster.simulation.sleep(Duration::from_millis(ms)).await;
             assert_eq!(append(&connection, batch()).await.error_code, 0);
         };
         for round in 1..40 {
-            let began = cluster.simulation.elapsed();
+            let started_at = cluster.simulation.elapsed();
             // Each comes while the one before is copied, or a little later.
             let gap = u64::try_from(round % 4).expect("it is positive");
             let writing =
                 join3(append_after(50), append_after(50 + gap), append_after(50 + 2 * gap));
-            let reading = fetch(cluster, 1, 3 * round, (all, 5000));
+            let reading = fetch(cluster, 1, 3 * round, (total_bytes, 5000));
             let (read, _) = join(reading, writing).await;
-            let took = cluster.simulation.elapsed().saturating_sub(began);
+            let elapsed = cluster.simulation.elapsed().saturating_sub(started_at);
             assert_eq!((read.error_code, read.high_watermark), (0, 3 * round + 3));
-            assert!(took < Duration::from_secs(1), "round {round}: {took:?}");
+            assert!(elapsed < Duration::from_secs(1), "round {round}: {elapsed:?}");
         }
     });
 }
 
 #[test]
-fn who_meets_damage_that_another_replica_makes_good_looks_for_another_leader() {
-    run_with(152, &[NO_TAIL], async |cluster| {
-        let through = cluster.settle().await;
-        create_on(cluster, through, TOPIC, &NODES).await;
+fn corrupt_batch_with_a_healthy_replica_gives_a_retriable_error() {
+    run_with(152, &[NO_TAIL_CACHE], async |cluster| {
+        let via = cluster.wait_until_ready().await;
+        create_on(cluster, via, TOPIC, &NODES).await;
         produce(cluster, TOPIC, 4).await;
         let log = Path::new("/data/topic-000-0/00000000000000000000.log");
-        cluster.simulation.disk(cluster.host(1)).rot(log, 100, 0).expect("it is that long");
+        cluster.simulation.disk(cluster.host(1)).corrupt(log, 100, 0).expect("it is that long");
         let mut codes = Vec::new();
         while !codes.contains(&0) {
             assert!(codes.len() < 1500, "nobody else leads: {codes:?}");
@@ -132,42 +132,45 @@ fn who_meets_damage_that_another_replica_makes_good_looks_for_another_leader() {
             cluster.simulation.sleep(Duration::from_millis(20)).await;
         }
         // Java's consumer ends at the second.
-        let is_told = |code: ErrorCode| codes.contains(&code.number());
-        assert!(is_told(ErrorCode::KafkaStorageError) && !is_told(ErrorCode::CorruptMessage));
+        let was_returned = |code: ErrorCode| codes.contains(&code.number());
+        assert!(
+            was_returned(ErrorCode::KafkaStorageError) && !was_returned(ErrorCode::CorruptMessage)
+        );
     });
 }
 
 #[test]
-fn a_broker_without_a_replica_tells_who_leads() {
+fn broker_without_a_replica_returns_a_leader_hint() {
     run(154, async |cluster| {
-        let through = cluster.settle().await;
-        create_on(cluster, through, TOPIC, &[1]).await;
-        cluster.knows(2, &[TOPIC.to_owned()]).await;
+        let via = cluster.wait_until_ready().await;
+        create_on(cluster, via, TOPIC, &[1]).await;
+        cluster.wait_for_topics(2, &[TOPIC.to_owned()]).await;
         let read = fetch(cluster, 2, 0, (0, 0)).await;
         let connection = cluster.connect(2).await.expect("it listens");
-        let refused = append(&connection, batch()).await;
+        let rejected = append(&connection, batch()).await;
         let code = ErrorCode::NotLeaderOrFollower.number();
-        assert_eq!((read.error_code, refused.error_code), (code, code));
-        assert_eq!(refused.current_leader.leader_id, 1);
+        assert_eq!((read.error_code, rejected.error_code), (code, code));
+        assert_eq!(rejected.current_leader.leader_id, 1);
     });
 }
 
 /// However little a follower asks for, it gets a batch (KIP-74).
 #[test]
-fn replicas_are_copied_though_nobody_may_ask_for_a_byte() {
+fn replication_works_with_replica_fetch_max_bytes_zero() {
     run_with(155, &[("replica.fetch.max.bytes", "0")], async |cluster| {
-        let through = cluster.settle().await;
-        create_on(cluster, through, TOPIC, &NODES).await;
+        let via = cluster.wait_until_ready().await;
+        create_on(cluster, via, TOPIC, &NODES).await;
         produce(cluster, TOPIC, 3).await;
-        let have_it = |it: &Cluster| NODES.iter().all(|id| log_bytes(it, *id, "topic-000-0") > 0);
-        cluster.within(Duration::from_secs(5), "all replicas have it", have_it).await;
+        let all_have_records =
+            |it: &Cluster| NODES.iter().all(|id| log_bytes(it, *id, "topic-000-0") > 0);
+        cluster.wait_until(Duration::from_secs(5), "all replicas have it", all_have_records).await;
     });
 }
 
 #[test]
-fn new_partitions_are_replicated_at_once_over_the_same_connections() {
+fn new_partitions_are_replicated_promptly_over_existing_connections() {
     run_with(155, &[("replica.fetch.wait.max.ms", "5000")], async |cluster| {
-        let through = cluster.settle().await;
+        let via = cluster.wait_until_ready().await;
         let connects = || {
             let trace = cluster.simulation.trace();
             trace
@@ -183,7 +186,7 @@ fn new_partitions_are_replicated_at_once_over_the_same_connections() {
                 before = connects();
             }
             let (name, start) = (format!("added-{number}"), cluster.simulation.elapsed());
-            create_on(cluster, through, &name, &NODES).await;
+            create_on(cluster, via, &name, &NODES).await;
             produce(cluster, &name, 1).await;
             assert!(cluster.simulation.elapsed() < start + Duration::from_secs(2));
         }
@@ -194,10 +197,10 @@ fn new_partitions_are_replicated_at_once_over_the_same_connections() {
 
 /// Fetch sessions belong to a shard, so only connections on the same shard find them.
 #[test]
-fn connections_of_followers_move_to_the_shard_of_their_partitions() {
+fn follower_connections_move_to_the_shard_of_their_partitions() {
     run_with(160, &[("klamm.shards", "3")], async |cluster| {
-        cluster.settle().await;
-        for (replica_id, moves) in [(9, true), (-1, false)] {
+        cluster.wait_until_ready().await;
+        for (replica_id, migrates) in [(9, true), (-1, false)] {
             let partitions = vec![FetchPartition::default()];
             let topic =
                 FetchTopic { topic_id: wire::Uuid([7; 16]), partitions, ..Default::default() };
@@ -209,26 +212,27 @@ fn connections_of_followers_move_to_the_shard_of_their_partitions() {
             };
             for _ in 0..3 {
                 let connection = cluster.connect(1).await.expect("it listens");
-                let answer = connection.ask_at(&request, 13, TIMEOUT).await.expect("it answers");
-                if answer.error_code == 0 {
-                    request.session_id = answer.session_id;
+                let response =
+                    connection.send_with_version(&request, 13, TIMEOUT).await.expect("it answers");
+                if response.error_code == 0 {
+                    request.session_id = response.session_id;
                     request.session_epoch += 1;
                 }
             }
-            assert_eq!(request.session_epoch == 3, moves, "replica id {replica_id}");
+            assert_eq!(request.session_epoch == 3, migrates, "replica id {replica_id}");
         }
     });
 }
 
 #[test]
-fn a_response_whose_pages_are_evicted_while_it_is_sent_is_verified() {
+fn response_whose_pages_are_evicted_during_the_send_is_verified() {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     for flips in [1, 2] {
-        run_with(161, &[NO_TAIL], async |cluster| {
-            let through = cluster.settle().await;
-            create_on(cluster, through, TOPIC, &[through]).await;
-            produce(cluster, TOPIC, (1 << 20) / super::topics::RECORD).await;
+        run_with(161, &[NO_TAIL_CACHE], async |cluster| {
+            let via = cluster.wait_until_ready().await;
+            create_on(cluster, via, TOPIC, &[via]).await;
+            produce(cluster, TOPIC, (1 << 20) / super::topics::RECORD_BYTES).await;
             let partitions =
                 vec![FetchPartition { partition_max_bytes: 2 << 20, ..Default::default() }];
             let topic =
@@ -236,7 +240,7 @@ fn a_response_whose_pages_are_evicted_while_it_is_sent_is_verified() {
             let request = FetchRequest { topics: vec![topic], ..Default::default() };
             let frame =
                 wire::frame::request(&request, VERSION, 1, None).expect("it is valid").into_bytes();
-            let host = cluster.host(through);
+            let host = cluster.host(via);
             // Flipping a bit also evicts its page, so two flips leave it intact.
             let fetch_with_flips = async |flips| {
                 let mut stream = cluster
@@ -248,7 +252,11 @@ fn a_response_whose_pages_are_evicted_while_it_is_sent_is_verified() {
                 let mut response = vec![0; stream.read_u32().await? as usize];
                 for _ in 0..flips {
                     let log = Path::new("/data/topic-000-0/00000000000000000000.log");
-                    cluster.simulation.disk(host).rot(log, 900_001, 0).expect("it is that long");
+                    cluster
+                        .simulation
+                        .disk(host)
+                        .corrupt(log, 900_001, 0)
+                        .expect("it is that long");
                 }
                 stream.read_exact(&mut response).await.map(|_| response)
             };
@@ -264,12 +272,12 @@ fn a_response_whose_pages_are_evicted_while_it_is_sent_is_verified() {
 }
 
 #[test]
-fn a_woken_fetch_answers_for_every_partition() {
+fn woken_fetch_returns_every_partition() {
     run_with(162, &[("klamm.shards", "2")], async |cluster| {
-        let through = cluster.settle().await;
+        let via = cluster.wait_until_ready().await;
         let names = ["a", "b", TOPIC, "c"];
         for name in names {
-            create_on(cluster, through, name, &[through]).await;
+            create_on(cluster, via, name, &[via]).await;
             produce(cluster, name, 1).await;
         }
         let partition =
@@ -285,17 +293,18 @@ fn a_woken_fetch_answers_for_every_partition() {
             topics: topics.into(),
             ..Default::default()
         };
-        let connection = cluster.connect(through).await.expect("it listens");
-        let later = async {
+        let connection = cluster.connect(via).await.expect("it listens");
+        let delayed_produce = async {
             cluster.simulation.sleep(Duration::from_secs(1)).await;
             produce(cluster, TOPIC, 1).await;
         };
-        let (answer, ()) = join(connection.ask_at(&request, VERSION, TIMEOUT), later).await;
+        let (response, ()) =
+            join(connection.send_with_version(&request, VERSION, TIMEOUT), delayed_produce).await;
         let partitions =
-            answer.expect("it is woken").responses.into_iter().flat_map(|it| it.partitions);
-        let seen: Vec<_> = partitions
+            response.expect("it is woken").responses.into_iter().flat_map(|it| it.partitions);
+        let results: Vec<_> = partitions
             .map(|it| (it.high_watermark, it.records.is_some_and(|it| !it.is_empty())))
             .collect();
-        assert_eq!(seen, [(1, false), (1, false), (2, true), (1, false)]);
+        assert_eq!(results, [(1, false), (1, false), (2, true), (1, false)]);
     });
 }

@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
-use client::admin::{Committed, NewTopic};
+use client::admin::{CommittedOffset, NewTopic};
 use client::{Acks, Admin, Producer, ProducerOptions, ProducerRecord, TopicPartition};
 use world::simulated::PoolLatency;
 
 use super::cluster::{Cluster, run, run_with};
 use super::faults::log_bytes;
-use super::topics::{create_on, in_sync, produce, reassign};
-use super::upkeep::until;
+use super::maintenance::wait_for_broker;
+use super::topics::{create_on, produce, reassign, wait_for_isr};
 
 const TOPIC: &str = "topic-000";
 /// A topic acknowledges what is not on a disk yet, though it has one replica.
@@ -20,28 +20,28 @@ const SETTINGS: [(&str, &str); 1] = [("klamm.durability", "replicated")];
 const BROKER: i32 = 4;
 
 /// Starts the broker, and makes a topic that it alone holds.
-async fn begin(cluster: &Cluster) {
-    let leader = cluster.settle().await;
+async fn set_up(cluster: &Cluster) {
+    let leader = cluster.wait_until_ready().await;
     cluster.start(BROKER);
-    let serves = |cluster: &Cluster| cluster.serves(BROKER);
-    cluster.within(Duration::from_secs(10), "it serves", serves).await;
+    let is_serving = |cluster: &Cluster| cluster.is_serving(BROKER);
+    cluster.wait_until(Duration::from_secs(10), "it serves", is_serving).await;
     create_on(cluster, leader, TOPIC, &[BROKER]).await;
 }
 
 /// Sends records, one each so often, and waits until each is acknowledged.
-async fn send(cluster: &Cluster, records: usize, every: Duration) {
+async fn send(cluster: &Cluster, records: usize, interval: Duration) {
     let producer = Producer::new(cluster.clients(), ProducerOptions::default());
     for number in 0..records {
         let (topic, value) = (TOPIC.to_owned(), Some(number.to_string().into()));
         let record = ProducerRecord { topic, value, ..Default::default() };
         let delivery = producer.send(record).await.expect("it is taken");
         delivery.wait().await.expect("it is acknowledged");
-        cluster.simulation.sleep(every).await;
+        cluster.simulation.sleep(interval).await;
     }
 }
 
 /// How many records of a partition are known to be on disk; none if the checkpoint does not name it.
-fn flushed(cluster: &Cluster, partition: i32) -> Option<i64> {
+fn recovery_point(cluster: &Cluster, partition: i32) -> Option<i64> {
     let disk = cluster.simulation.disk(cluster.host(BROKER));
     let checkpoint = disk.read(Path::new("/data/recovery-point-offset-checkpoint"));
     let checkpoint = String::from_utf8(checkpoint.expect("it was written")).expect("text");
@@ -51,10 +51,10 @@ fn flushed(cluster: &Cluster, partition: i32) -> Option<i64> {
 }
 
 #[test]
-fn a_record_that_came_during_a_flush_is_on_disk_though_none_comes_after_it() {
+fn last_record_written_during_a_flush_is_flushed_later() {
     for seed in 0..12 {
         run_with(seed, &SETTINGS, async |cluster| {
-            begin(cluster).await;
+            set_up(cluster).await;
             // Longer than the pause between two flushes.
             let slow = Duration::from_millis(1300)..Duration::from_millis(1400);
             let slow = PoolLatency { flush: slow, ..PoolLatency::default() };
@@ -62,17 +62,17 @@ fn a_record_that_came_during_a_flush_is_on_disk_though_none_comes_after_it() {
             send(cluster, 8, Duration::from_millis(50 + 10 * seed)).await;
             // Checkpoints are written now and then.
             cluster.simulation.sleep(Duration::from_secs(15)).await;
-            assert_eq!(flushed(cluster, 0), Some(8), "seed {seed}");
+            assert_eq!(recovery_point(cluster, 0), Some(8), "seed {seed}");
         });
     }
 }
 
 #[test]
-fn who_has_written_is_known_though_all_records_have_expired() {
+fn producer_snapshot_is_kept_after_all_records_expire() {
     let settings =
         [SETTINGS[0], ("log.retention.ms", "3000"), ("log.retention.check.interval.ms", "1000")];
     run_with(39, &settings, async |cluster| {
-        begin(cluster).await;
+        set_up(cluster).await;
         send(cluster, 1, Duration::ZERO).await;
         cluster.simulation.sleep(Duration::from_secs(10)).await;
         let files = cluster.simulation.disk(cluster.host(BROKER)).files();
@@ -83,31 +83,32 @@ fn who_has_written_is_known_though_all_records_have_expired() {
 }
 
 #[test]
-fn a_broker_whose_logs_cannot_be_closed_does_not_say_that_it_stopped_cleanly() {
-    for (seed, fails) in [(20, false), (21, true)] {
+fn shutdown_is_unclean_if_the_logs_cannot_be_closed() {
+    for (seed, sync_fails) in [(20, false), (21, true)] {
         run_with(seed, &SETTINGS, async |cluster| {
-            begin(cluster).await;
+            set_up(cluster).await;
             send(cluster, 1, Duration::ZERO).await;
-            if fails {
+            if sync_fails {
                 cluster.simulation.disk(cluster.host(BROKER)).fail_syncs(1);
             }
             cluster.stop(BROKER);
-            let ended = |cluster: &Cluster| !cluster.simulation.is_running(cluster.host(BROKER));
-            cluster.within(Duration::from_secs(20), "it stops", ended).await;
-            assert_eq!(cluster.failure(BROKER).is_some(), fails);
-            assert_eq!(cluster.is_marked_clean(BROKER), !fails);
+            let has_exited =
+                |cluster: &Cluster| !cluster.simulation.is_running(cluster.host(BROKER));
+            cluster.wait_until(Duration::from_secs(20), "it stops", has_exited).await;
+            assert_eq!(cluster.failure(BROKER).is_some(), sync_fails);
+            assert_eq!(cluster.is_marked_clean(BROKER), !sync_fails);
         });
     }
 }
 
 /// What they do not name is forgotten, were the broker killed then: where its log begins, and that it was whole.
 #[test]
-fn the_checkpoints_name_all_logs_while_some_are_still_to_be_opened() {
+fn checkpoints_list_all_logs_while_some_are_still_loading() {
     for seed in 28..38 {
         run_with(seed, &[("klamm.shards", "2")], async |cluster| {
-            cluster.settle().await;
+            cluster.wait_until_ready().await;
             cluster.start(BROKER);
-            cluster.settle().await;
+            cluster.wait_until_ready().await;
             let admin = Admin::new(cluster.clients());
             let (name, partitions, replicas) = (TOPIC.to_owned(), Some(2), Some(4));
             let topic = NewTopic { name, partitions, replicas, ..Default::default() };
@@ -123,36 +124,37 @@ fn the_checkpoints_name_all_logs_while_some_are_still_to_be_opened() {
             cluster.simulation.sleep(Duration::from_secs(10)).await;
             cluster.kill(BROKER);
             // Where its logs begin has moved when it is back: it writes that down as soon as it hears of it.
-            let below = BTreeMap::from([0, 1].map(|index| (TopicPartition::new(TOPIC, index), 5)));
-            admin.delete_records(&below).await.expect("they are deleted");
+            let offsets =
+                BTreeMap::from([0, 1].map(|index| (TopicPartition::new(TOPIC, index), 5)));
+            admin.delete_records(&offsets).await.expect("they are deleted");
             let slow = Duration::from_millis(100)..Duration::from_secs(2);
             let slow = PoolLatency { files: slow, ..PoolLatency::default() };
             cluster.simulation.set_pool_latency(cluster.host(BROKER), slow);
             cluster.start(BROKER);
-            let serves = |cluster: &Cluster| {
-                let flushed = [0, 1].map(|partition| flushed(cluster, partition));
-                assert_eq!(flushed, [Some(10); 2], "seed {seed}");
-                cluster.serves(BROKER)
+            let is_serving = |cluster: &Cluster| {
+                let recovery_points = [0, 1].map(|partition| recovery_point(cluster, partition));
+                assert_eq!(recovery_points, [Some(10); 2], "seed {seed}");
+                cluster.is_serving(BROKER)
             };
-            cluster.within(Duration::from_secs(60), "it serves", serves).await;
+            cluster.wait_until(Duration::from_secs(60), "it serves", is_serving).await;
         });
     }
 }
 
 #[test]
-fn a_replica_joins_with_what_is_on_its_disk() {
+fn replica_flushes_before_it_joins_the_isr() {
     for seed in 22..27 {
         run(seed, async |cluster| {
-            let through = cluster.settle().await;
+            let via = cluster.wait_until_ready().await;
             cluster.start(BROKER);
-            cluster.settle().await;
-            create_on(cluster, through, "topic-000", &[1]).await;
+            cluster.wait_until_ready().await;
+            create_on(cluster, via, "topic-000", &[1]).await;
             produce(cluster, "topic-000", 64).await;
             let slow = Duration::from_secs(2)..Duration::from_secs(3);
             let slow = PoolLatency { flush: slow, ..PoolLatency::default() };
             cluster.simulation.set_pool_latency(cluster.host(BROKER), slow);
-            reassign(cluster, through, "topic-000", &[1, BROKER]).await;
-            in_sync(cluster, through, "topic-000", 2).await;
+            reassign(cluster, via, "topic-000", &[1, BROKER]).await;
+            wait_for_isr(cluster, via, "topic-000", 2).await;
             // The records are old: this is no loss of the last second.
             cluster.power_loss(BROKER);
             let [old, new] = [1, BROKER].map(|id| log_bytes(cluster, id, "topic-000-0"));
@@ -163,7 +165,7 @@ fn a_replica_joins_with_what_is_on_its_disk() {
 
 /// Commits an offset of a group, with so many bytes about it.
 async fn commit(cluster: &Cluster, bytes: usize) {
-    let committed = Committed { offset: 0, leader_epoch: -1, metadata: "x".repeat(bytes) };
+    let committed = CommittedOffset { offset: 0, leader_epoch: -1, metadata: "x".repeat(bytes) };
     let committed = BTreeMap::from([(TopicPartition::new(TOPIC, 0), committed)]);
     let admin = Admin::new(cluster.clients());
     admin.commit_offsets("readers", &committed).await.expect("it is committed");
@@ -172,7 +174,7 @@ async fn commit(cluster: &Cluster, bytes: usize) {
 /// What the logs of a broker with little room may take (`klamm.storage.limit.bytes`).
 const LIMIT: u64 = 256 << 10;
 /// What its disk has room for.
-const ROOM: u64 = 512 << 10;
+const FREE_BYTES: u64 = 512 << 10;
 
 /// Leaves the broker with little room, and has others write more than that to the topic of which it has a copy.
 async fn overfill(cluster: &Cluster) {
@@ -180,7 +182,7 @@ async fn overfill(cluster: &Cluster) {
     cluster.simulation.sleep(Duration::from_secs(20)).await;
     let (host, data) = (cluster.host(BROKER), Path::new("/data"));
     let space = cluster.simulation.world(host).disk.space(data).expect("it tells");
-    cluster.simulation.disk(host).set_capacity(space.total - space.available + ROOM);
+    cluster.simulation.disk(host).set_capacity(space.total - space.available + FREE_BYTES);
     let options = ProducerOptions { acks: Acks::Leader, idempotent: false, ..Default::default() };
     let producer = Producer::new(cluster.clients(), options);
     // One after the other, and small: all of the disk could be filled.
@@ -191,27 +193,27 @@ async fn overfill(cluster: &Cluster) {
         delivery.wait().await.expect("it is written");
     }
     cluster.simulation.sleep(Duration::from_secs(2)).await;
-    let copied = log_bytes(cluster, BROKER, "topic-000-0");
-    assert!((LIMIT..ROOM - (ROOM - LIMIT) / 4).contains(&copied), "{copied}");
+    let replicated = log_bytes(cluster, BROKER, "topic-000-0");
+    assert!((LIMIT..FREE_BYTES - (FREE_BYTES - LIMIT) / 4).contains(&replicated), "{replicated}");
 }
 
 /// Its own producers are refused in time; what others lead is copied, and they know nothing of its disk.
 #[test]
-fn a_broker_with_an_almost_full_disk_keeps_what_groups_commit_and_can_be_restarted() {
+fn broker_with_an_almost_full_disk_accepts_commits_and_can_restart() {
     const OFFSETS: &str = "__consumer_offsets";
     let settings =
         [("offsets.topic.num.partitions", "1"), ("offsets.topic.replication.factor", "1")];
     run_with(40, &settings, async |cluster| {
-        let through = cluster.settle().await;
-        create_on(cluster, through, TOPIC, &[1]).await;
+        let via = cluster.wait_until_ready().await;
+        create_on(cluster, via, TOPIC, &[1]).await;
         commit(cluster, 0).await;
         cluster.set("klamm.storage.limit.bytes", "262144");
         cluster.start(BROKER);
-        cluster.settle().await;
-        reassign(cluster, through, OFFSETS, &[BROKER]).await;
-        until(cluster, (through, BROKER), "it leads", |it| it.leaders == 1).await;
-        reassign(cluster, through, TOPIC, &[1, BROKER]).await;
-        in_sync(cluster, through, TOPIC, 2).await;
+        cluster.wait_until_ready().await;
+        reassign(cluster, via, OFFSETS, &[BROKER]).await;
+        wait_for_broker(cluster, (via, BROKER), "it leads", |it| it.leaders == 1).await;
+        reassign(cluster, via, TOPIC, &[1, BROKER]).await;
+        wait_for_isr(cluster, via, TOPIC, 2).await;
         commit(cluster, 0).await;
         overfill(cluster).await;
         for _ in 0..10 {
@@ -221,15 +223,15 @@ fn a_broker_with_an_almost_full_disk_keeps_what_groups_commit_and_can_be_restart
         // the file anew.
         for is_full in [false, true] {
             cluster.stop(BROKER);
-            let ended = |it: &Cluster| !it.simulation.is_running(it.host(BROKER));
-            cluster.within(Duration::from_secs(30), "it stops", ended).await;
+            let has_exited = |it: &Cluster| !it.simulation.is_running(it.host(BROKER));
+            cluster.wait_until(Duration::from_secs(30), "it stops", has_exited).await;
             assert_eq!(cluster.failure(BROKER), None);
             if is_full {
                 cluster.simulation.disk(cluster.host(BROKER)).set_capacity(0);
             }
             cluster.start(BROKER);
-            let serves = |it: &Cluster| it.serves(BROKER);
-            cluster.within(Duration::from_secs(30), "it serves", serves).await;
+            let is_serving = |it: &Cluster| it.is_serving(BROKER);
+            cluster.wait_until(Duration::from_secs(30), "it serves", is_serving).await;
             cluster.simulation.sleep(Duration::from_secs(5)).await;
             assert_eq!(cluster.failure(BROKER), None, "full: {is_full}");
         }
@@ -238,58 +240,61 @@ fn a_broker_with_an_almost_full_disk_keeps_what_groups_commit_and_can_be_restart
 
 /// Leaves a replica on a broker with so little room that it is in sync no more. Gives whom to ask.
 async fn fall_behind(cluster: &Cluster) -> i32 {
-    let through = cluster.settle().await;
-    create_on(cluster, through, TOPIC, &[1]).await;
+    let via = cluster.wait_until_ready().await;
+    create_on(cluster, via, TOPIC, &[1]).await;
     cluster.set("klamm.storage.limit.bytes", "262144");
     cluster.start(BROKER);
-    cluster.settle().await;
-    reassign(cluster, through, TOPIC, &[1, BROKER]).await;
-    in_sync(cluster, through, TOPIC, 2).await;
+    cluster.wait_until_ready().await;
+    reassign(cluster, via, TOPIC, &[1, BROKER]).await;
+    wait_for_isr(cluster, via, TOPIC, 2).await;
     overfill(cluster).await;
     // Until the leader has heard of that, nothing is committed that the other one lacks.
-    in_sync(cluster, through, TOPIC, 1).await;
-    through
+    wait_for_isr(cluster, via, TOPIC, 1).await;
+    via
 }
 
 /// What makes room is known to who leads: a broker that asked for nothing would stay full, and out of sync, for ever.
 #[test]
-fn a_broker_with_an_almost_full_disk_lets_go_of_what_was_deleted_and_is_in_sync_again() {
+fn follower_with_an_almost_full_disk_applies_deletions_and_rejoins() {
     run(41, async |cluster| {
-        let through = fall_behind(cluster).await;
+        let via = fall_behind(cluster).await;
         cluster.simulation.sleep(Duration::from_secs(1)).await;
-        let below = BTreeMap::from([(TopicPartition::new(TOPIC, 0), 700)]);
-        Admin::new(cluster.clients()).delete_records(&below).await.expect("they are deleted");
-        in_sync(cluster, through, TOPIC, 2).await;
+        let offsets = BTreeMap::from([(TopicPartition::new(TOPIC, 0), 700)]);
+        Admin::new(cluster.clients()).delete_records(&offsets).await.expect("they are deleted");
+        wait_for_isr(cluster, via, TOPIC, 2).await;
         assert_eq!(log_bytes(cluster, BROKER, "topic-000-0"), 0);
     });
 }
 
 /// It has all that is committed, for nothing is without it. Whoever writes would wait for it in vain, and not hear why.
 #[test]
-fn a_broker_with_an_almost_full_disk_is_not_in_sync_by_asking_for_nothing() {
+fn follower_with_an_almost_full_disk_does_not_rejoin_by_fetching_nothing() {
     run_with(42, &[("min.insync.replicas", "2")], async |cluster| {
-        let through = fall_behind(cluster).await;
+        let via = fall_behind(cluster).await;
         // It asks every second, and would be in sync for ten.
         cluster.simulation.sleep(Duration::from_secs(5)).await;
-        let waited = in_sync(cluster, through, TOPIC, 1).await;
+        let waited = wait_for_isr(cluster, via, TOPIC, 1).await;
         assert!(waited < Duration::from_secs(1), "it was in sync for {waited:?}");
     });
 }
 
 #[test]
-fn small_writes_leave_the_shard_while_flushes_are_slow() {
+fn small_writes_use_the_write_pool_while_flushes_are_slow() {
     run_with(1, &SETTINGS, async |cluster| {
-        begin(cluster).await;
-        let about = |ms| Duration::from_millis(ms)..Duration::from_millis(ms + 1);
+        set_up(cluster).await;
+        let latency_of = |ms| Duration::from_millis(ms)..Duration::from_millis(ms + 1);
         for (flush_ms, uses_pool) in [(1, false), (300, true), (1, false)] {
             // A slow write pool shows in the time until the acknowledgement.
-            let latency =
-                PoolLatency { flush: about(flush_ms), read: about(200), ..PoolLatency::default() };
+            let latency = PoolLatency {
+                flush: latency_of(flush_ms),
+                read: latency_of(200),
+                ..PoolLatency::default()
+            };
             cluster.simulation.set_pool_latency(cluster.host(BROKER), latency);
             send(cluster, 3, Duration::from_millis(1500)).await;
             let start = cluster.simulation.elapsed();
             send(cluster, 1, Duration::ZERO).await;
-            assert_eq!(cluster.simulation.elapsed() >= start + about(200).start, uses_pool);
+            assert_eq!(cluster.simulation.elapsed() >= start + latency_of(200).start, uses_pool);
         }
     });
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use client::admin::Committed;
+use client::admin::CommittedOffset;
 use client::{Admin, TopicPartition};
 use wire::join_group::request::JoinGroupRequestProtocol;
 use wire::offset_commit::request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
@@ -15,29 +15,29 @@ use wire::{
 use world::simulated::PoolLatency;
 
 use super::cluster::{Cluster, NODES, TIMEOUT, run_with};
-use super::topics::{in_sync, reassign};
-use super::upkeep::{ACQUIRE, TELL, ask, create, lease, others, until};
+use super::maintenance::{ACQUIRE, DESCRIBE, create, lease, others, send_to, wait_for_broker};
+use super::topics::{reassign, wait_for_isr};
 
 const GROUP: &str = "readers";
 const OFFSETS: &str = "__consumer_offsets";
 /// Votes for nobody.
-const LATE: i32 = 4;
-const ONE: (&str, &str) = ("offsets.topic.num.partitions", "1");
+const OBSERVER: i32 = 4;
+const ONE_PARTITION: (&str, &str) = ("offsets.topic.num.partitions", "1");
 /// The first member does not wait for others.
-const AT_ONCE: (&str, &str) = ("group.initial.rebalance.delay.ms", "0");
+const NO_INITIAL_DELAY: (&str, &str) = ("group.initial.rebalance.delay.ms", "0");
 /// Names topics.
-const COMMIT: i16 = 8;
-const FETCH: i16 = 7;
+const COMMIT_VERSION: i16 = 8;
+const FETCH_VERSION: i16 = 7;
 /// Takes members without an id.
-const JOIN: i16 = 3;
+const JOIN_VERSION: i16 = 3;
 
 /// Who coordinates, and the others; the group has committed once.
-async fn begin(cluster: &Cluster) -> (i32, Vec<i32>) {
-    let through = cluster.settle().await;
-    create(cluster, through, 1, 3).await;
+async fn set_up(cluster: &Cluster) -> (i32, Vec<i32>) {
+    let via = cluster.wait_until_ready().await;
+    create(cluster, via, 1, 3).await;
     commit(cluster).await;
     cluster.simulation.sleep(Duration::from_secs(2)).await;
-    let coordinator = coordinator(cluster, through).await;
+    let coordinator = coordinator(cluster, via).await;
     (coordinator, NODES.into_iter().filter(|id| *id != coordinator).collect())
 }
 
@@ -45,32 +45,32 @@ async fn commit(cluster: &Cluster) {
     let admin = Admin::new(cluster.clients());
     let committed = BTreeMap::from([(
         TopicPartition::new("orders", 0),
-        Committed { offset: 0, leader_epoch: -1, metadata: String::new() },
+        CommittedOffset { offset: 0, leader_epoch: -1, metadata: String::new() },
     )]);
     admin.commit_offsets(GROUP, &committed).await.expect("it is committed");
 }
 
 /// Who leads the one partition of `__consumer_offsets`, as a broker tells.
-async fn coordinator(cluster: &Cluster, through: i32) -> i32 {
+async fn coordinator(cluster: &Cluster, via: i32) -> i32 {
     let request = MetadataRequest { topics: None, ..Default::default() };
-    let answer = ask(cluster, through, request).await;
-    let offsets = |name: &Str| &**name == OFFSETS;
-    let topic = answer.topics.iter().find(|it| it.name.as_ref().is_some_and(offsets));
+    let response = send_to(cluster, via, request).await;
+    let is_offsets_topic = |name: &Str| &**name == OFFSETS;
+    let topic = response.topics.iter().find(|it| it.name.as_ref().is_some_and(is_offsets_topic));
     topic.expect("it was created").partitions[0].leader_id
 }
 
-fn cut(cluster: &Cluster, one: i32, other: i32) {
-    cluster.simulation.cut(cluster.host(one), cluster.host(other));
-    cluster.simulation.cut(cluster.host(other), cluster.host(one));
+fn block_link(cluster: &Cluster, a: i32, b: i32) {
+    cluster.simulation.block_link(cluster.host(a), cluster.host(b));
+    cluster.simulation.block_link(cluster.host(b), cluster.host(a));
 }
 
 /// One of the others that can be missed: the quorum's leader stays.
-fn missable(cluster: &Cluster, others: &[i32]) -> i32 {
+fn non_controller(cluster: &Cluster, others: &[i32]) -> i32 {
     *others.iter().find(|id| cluster.leader() != Some(**id)).expect("only one leads")
 }
 
 /// As a consumer without a membership commits.
-fn commit_of(offset: i64) -> OffsetCommitRequest {
+fn commit_request(offset: i64) -> OffsetCommitRequest {
     let partition = OffsetCommitRequestPartition { committed_offset: offset, ..Default::default() };
     let topic = OffsetCommitRequestTopic {
         name: Str::from_static("orders"),
@@ -85,10 +85,11 @@ fn commit_of(offset: i64) -> OffsetCommitRequest {
     }
 }
 
-async fn commit_at(cluster: &Cluster, at: i32, offset: i64) -> Option<ErrorCode> {
-    let connection = cluster.connect(at).await.expect("it listens");
-    let answer = connection.ask_at(&commit_of(offset), COMMIT, TIMEOUT).await;
-    ErrorCode::from_number(answer.expect("it answers").topics[0].partitions[0].error_code)
+async fn commit_at(cluster: &Cluster, broker: i32, offset: i64) -> Option<ErrorCode> {
+    let connection = cluster.connect(broker).await.expect("it listens");
+    let response =
+        connection.send_with_version(&commit_request(offset), COMMIT_VERSION, TIMEOUT).await;
+    ErrorCode::from_number(response.expect("it answers").topics[0].partitions[0].error_code)
 }
 
 fn fetch_all(require_stable: bool) -> OffsetFetchRequest {
@@ -97,11 +98,14 @@ fn fetch_all(require_stable: bool) -> OffsetFetchRequest {
 }
 
 /// What a broker says is committed.
-async fn committed(cluster: &Cluster, at: i32) -> Result<i64, ErrorCode> {
-    let connection = cluster.connect(at).await.expect("it listens");
-    let answer = connection.ask_at(&fetch_all(false), FETCH, TIMEOUT).await.expect("it answers");
-    match ErrorCode::from_number(answer.error_code) {
-        Some(ErrorCode::None) => Ok(answer.topics[0].partitions[0].committed_offset),
+async fn committed(cluster: &Cluster, broker: i32) -> Result<i64, ErrorCode> {
+    let connection = cluster.connect(broker).await.expect("it listens");
+    let response = connection
+        .send_with_version(&fetch_all(false), FETCH_VERSION, TIMEOUT)
+        .await
+        .expect("it answers");
+    match ErrorCode::from_number(response.error_code) {
+        Some(ErrorCode::None) => Ok(response.topics[0].partitions[0].committed_offset),
         code => Err(code.expect("Kafka's")),
     }
 }
@@ -121,9 +125,12 @@ fn join(member_id: &Str) -> JoinGroupRequest {
 }
 
 /// The group gets its first member; gives what that says to stay one.
-async fn become_stable(cluster: &Cluster, at: i32) -> HeartbeatRequest {
-    let connection = cluster.connect(at).await.expect("it listens");
-    let joined = connection.ask_at(&join(&Str::EMPTY), JOIN, TIMEOUT).await.expect("it answers");
+async fn become_stable(cluster: &Cluster, broker: i32) -> HeartbeatRequest {
+    let connection = cluster.connect(broker).await.expect("it listens");
+    let joined = connection
+        .send_with_version(&join(&Str::EMPTY), JOIN_VERSION, TIMEOUT)
+        .await
+        .expect("it answers");
     assert_eq!(ErrorCode::from_number(joined.error_code), Some(ErrorCode::None));
     let (group_id, member_id) = (Str::from_static(GROUP), joined.member_id);
     let generation_id = joined.generation_id;
@@ -136,17 +143,18 @@ async fn become_stable(cluster: &Cluster, at: i32) -> HeartbeatRequest {
         assignments: vec![assignment],
         ..Default::default()
     };
-    let synced = connection.ask_at(&sync, JOIN, TIMEOUT).await.expect("it answers");
+    let synced =
+        connection.send_with_version(&sync, JOIN_VERSION, TIMEOUT).await.expect("it answers");
     assert_eq!(ErrorCode::from_number(synced.error_code), Some(ErrorCode::None));
     HeartbeatRequest { group_id, generation_id, member_id, ..Default::default() }
 }
 
 /// What a member is told.
-async fn beat(cluster: &Cluster, at: i32, member: &HeartbeatRequest) -> Option<ErrorCode> {
-    ErrorCode::from_number(ask(cluster, at, member.clone()).await.error_code)
+async fn heartbeat(cluster: &Cluster, broker: i32, member: &HeartbeatRequest) -> Option<ErrorCode> {
+    ErrorCode::from_number(send_to(cluster, broker, member.clone()).await.error_code)
 }
 
-async fn until_it_coordinates(cluster: &Cluster, id: i32) {
+async fn wait_until_coordinator(cluster: &Cluster, id: i32) {
     for _ in 0..400 {
         if committed(cluster, id).await.is_ok() {
             return;
@@ -158,41 +166,42 @@ async fn until_it_coordinates(cluster: &Cluster, id: i32) {
 
 /// The first client has `__consumer_offsets` made, perhaps before all brokers are there.
 #[test]
-fn offsets_get_their_replicas_once_there_are_brokers_for_them() {
-    run_with(65, &[ONE], async |cluster| {
-        let leader = cluster.settle().await;
-        let away = others(leader, leader)[0];
-        cluster.kill(away);
-        until(cluster, (leader, away), "it is fenced", |it| it.is_fenced).await;
+fn offsets_topic_gains_replicas_when_more_brokers_are_available() {
+    run_with(65, &[ONE_PARTITION], async |cluster| {
+        let leader = cluster.wait_until_ready().await;
+        let down = others(leader, leader)[0];
+        cluster.kill(down);
+        wait_for_broker(cluster, (leader, down), "it is fenced", |it| it.is_fenced).await;
         create(cluster, leader, 1, 1).await;
         commit(cluster).await;
-        in_sync(cluster, leader, OFFSETS, 2).await;
-        cluster.start(away);
-        in_sync(cluster, leader, OFFSETS, 3).await;
+        wait_for_isr(cluster, leader, OFFSETS, 2).await;
+        cluster.start(down);
+        wait_for_isr(cluster, leader, OFFSETS, 3).await;
     });
 }
 
 #[test]
-fn a_new_coordinator_tells_nothing_that_may_be_lost_yet() {
-    run_with(180, &[ONE], async |cluster| {
-        begin(cluster).await;
+fn new_coordinator_does_not_serve_uncommitted_offsets() {
+    run_with(180, &[ONE_PARTITION], async |cluster| {
+        set_up(cluster).await;
         // The active controller goes on whatever happens to these.
         let controller = cluster.leader().expect("there is one");
-        cluster.start(LATE);
-        cluster.settle().await;
+        cluster.start(OBSERVER);
+        cluster.wait_until_ready().await;
         let voters: Vec<i32> = NODES.into_iter().filter(|id| *id != controller).collect();
-        let on = [voters, vec![LATE]].concat();
-        reassign(cluster, controller, OFFSETS, &on).await;
-        in_sync(cluster, controller, OFFSETS, 3).await;
+        let replicas = [voters, vec![OBSERVER]].concat();
+        reassign(cluster, controller, OFFSETS, &replicas).await;
+        wait_for_isr(cluster, controller, OFFSETS, 3).await;
         cluster.simulation.sleep(Duration::from_secs(2)).await;
         let old = coordinator(cluster, controller).await;
-        let new = if on[0] == old { on[1] } else { on[0] };
-        cut(cluster, LATE, old);
+        let new = if replicas[0] == old { replicas[1] } else { replicas[0] };
+        block_link(cluster, OBSERVER, old);
         let connection = cluster.connect(old).await.expect("it listens");
-        let request = commit_of(7);
-        let commit = connection.ask_at(&request, COMMIT, Duration::from_millis(300));
+        let request = commit_request(7);
+        let commit =
+            connection.send_with_version(&request, COMMIT_VERSION, Duration::from_millis(300));
         assert!(commit.await.is_err(), "one in sync does not have it");
-        cut(cluster, LATE, new);
+        block_link(cluster, OBSERVER, new);
         cluster.kill(old);
         for _ in 0..100 {
             if coordinator(cluster, controller).await == new {
@@ -202,8 +211,8 @@ fn a_new_coordinator_tells_nothing_that_may_be_lost_yet() {
         }
         assert_eq!(coordinator(cluster, new).await, new, "the other one leads: take another seed");
         for _ in 0..20 {
-            let told = committed(cluster, new).await;
-            assert!(told.is_err(), "{told:?} may be lost");
+            let result = committed(cluster, new).await;
+            assert!(result.is_err(), "{result:?} may be lost");
             cluster.simulation.sleep(Duration::from_millis(50)).await;
         }
         cluster.simulation.heal_all();
@@ -213,99 +222,107 @@ fn a_new_coordinator_tells_nothing_that_may_be_lost_yet() {
 }
 
 #[test]
-fn while_too_few_replicas_are_in_sync_only_what_has_to_be_written_is_refused() {
-    run_with(182, &[ONE, ("min.insync.replicas", "3")], async |cluster| {
-        let (coordinator, others) = begin(cluster).await;
-        let away = missable(cluster, &others);
-        cluster.kill(away);
-        in_sync(cluster, coordinator, OFFSETS, 2).await;
+fn below_min_isr_only_writes_are_rejected() {
+    run_with(182, &[ONE_PARTITION, ("min.insync.replicas", "3")], async |cluster| {
+        let (coordinator, others) = set_up(cluster).await;
+        let down = non_controller(cluster, &others);
+        cluster.kill(down);
+        wait_for_isr(cluster, coordinator, OFFSETS, 2).await;
         let member = HeartbeatRequest { group_id: Str::from_static(GROUP), ..Default::default() };
         for _ in 0..3 {
-            let refused = commit_at(cluster, coordinator, 7).await;
-            assert_eq!(refused, Some(ErrorCode::CoordinatorNotAvailable));
+            let rejected = commit_at(cluster, coordinator, 7).await;
+            assert_eq!(rejected, Some(ErrorCode::CoordinatorNotAvailable));
             assert_eq!(committed(cluster, coordinator).await, Ok(0));
-            let heard = ask(cluster, coordinator, member.clone()).await.error_code;
-            assert_eq!(ErrorCode::from_number(heard), Some(ErrorCode::UnknownMemberId));
+            let code = send_to(cluster, coordinator, member.clone()).await.error_code;
+            assert_eq!(ErrorCode::from_number(code), Some(ErrorCode::UnknownMemberId));
         }
-        cluster.start(away);
-        in_sync(cluster, coordinator, OFFSETS, 3).await;
+        cluster.start(down);
+        wait_for_isr(cluster, coordinator, OFFSETS, 3).await;
         assert_eq!(commit_at(cluster, coordinator, 7).await, Some(ErrorCode::None));
         assert_eq!(committed(cluster, coordinator).await, Ok(7));
     });
 }
 
 #[test]
-fn a_rebalance_waits_for_members_that_cannot_join_while_too_few_replicas_are_in_sync() {
-    run_with(184, &[ONE, AT_ONCE, ("min.insync.replicas", "3")], async |cluster| {
-        let (coordinator, others) = begin(cluster).await;
-        let member = become_stable(cluster, coordinator).await;
-        let connection = cluster.connect(coordinator).await.expect("it listens");
-        let (second, patience) = (join(&Str::EMPTY), Duration::from_millis(300));
-        let joined = connection.ask_at(&second, JOIN, patience).await;
-        assert!(joined.is_err(), "it waits for the first one");
-        let away = missable(cluster, &others);
-        cluster.kill(away);
-        in_sync(cluster, coordinator, OFFSETS, 2).await;
-        let connection = cluster.connect(coordinator).await.expect("it listens");
-        let again = join(&member.member_id);
-        for _ in 0..12 {
-            let refused = connection.ask_at(&again, JOIN, TIMEOUT).await.expect("it answers");
-            let refused = ErrorCode::from_number(refused.error_code);
-            assert_eq!(refused, Some(ErrorCode::CoordinatorNotAvailable));
-            let told = beat(cluster, coordinator, &member).await;
-            assert_eq!(told, Some(ErrorCode::RebalanceInProgress));
-            cluster.simulation.sleep(Duration::from_secs(1)).await;
-        }
-        cluster.start(away);
-        in_sync(cluster, coordinator, OFFSETS, 3).await;
-        // Time goes on within a second.
-        cluster.simulation.sleep(Duration::from_secs(2)).await;
-        let told = beat(cluster, coordinator, &member).await;
-        assert_eq!(told, Some(ErrorCode::RebalanceInProgress), "it is still waited for");
-    });
+fn rebalance_timeout_is_paused_below_min_isr() {
+    run_with(
+        184,
+        &[ONE_PARTITION, NO_INITIAL_DELAY, ("min.insync.replicas", "3")],
+        async |cluster| {
+            let (coordinator, others) = set_up(cluster).await;
+            let member = become_stable(cluster, coordinator).await;
+            let connection = cluster.connect(coordinator).await.expect("it listens");
+            let (second, timeout) = (join(&Str::EMPTY), Duration::from_millis(300));
+            let joined = connection.send_with_version(&second, JOIN_VERSION, timeout).await;
+            assert!(joined.is_err(), "it waits for the first one");
+            let down = non_controller(cluster, &others);
+            cluster.kill(down);
+            wait_for_isr(cluster, coordinator, OFFSETS, 2).await;
+            let connection = cluster.connect(coordinator).await.expect("it listens");
+            let rejoin = join(&member.member_id);
+            for _ in 0..12 {
+                let rejected = connection
+                    .send_with_version(&rejoin, JOIN_VERSION, TIMEOUT)
+                    .await
+                    .expect("it answers");
+                let rejected = ErrorCode::from_number(rejected.error_code);
+                assert_eq!(rejected, Some(ErrorCode::CoordinatorNotAvailable));
+                let result = heartbeat(cluster, coordinator, &member).await;
+                assert_eq!(result, Some(ErrorCode::RebalanceInProgress));
+                cluster.simulation.sleep(Duration::from_secs(1)).await;
+            }
+            cluster.start(down);
+            wait_for_isr(cluster, coordinator, OFFSETS, 3).await;
+            // Time goes on within a second.
+            cluster.simulation.sleep(Duration::from_secs(2)).await;
+            let result = heartbeat(cluster, coordinator, &member).await;
+            assert_eq!(result, Some(ErrorCode::RebalanceInProgress), "it is still waited for");
+        },
+    );
 }
 
 /// Nobody can take over from this one, which waits for a controller.
 #[test]
-fn members_outlive_a_time_in_which_their_coordinator_may_not_lead() {
-    let settings = [ONE, AT_ONCE, ("offsets.topic.replication.factor", "1")];
+fn members_do_not_expire_while_the_coordinator_has_no_lease() {
+    let settings = [ONE_PARTITION, NO_INITIAL_DELAY, ("offsets.topic.replication.factor", "1")];
     run_with(185, &settings, async |cluster| {
-        let (through, _) = begin(cluster).await;
-        cluster.start(LATE);
-        cluster.settle().await;
-        reassign(cluster, through, OFFSETS, &[LATE]).await;
-        until(cluster, (through, LATE), "it leads", |it| it.leaders == 1).await;
-        until_it_coordinates(cluster, LATE).await;
-        let member = become_stable(cluster, LATE).await;
-        for (one, other) in [(1, 2), (2, 3), (3, 1)] {
-            cut(cluster, one, other);
+        let (via, _) = set_up(cluster).await;
+        cluster.start(OBSERVER);
+        cluster.wait_until_ready().await;
+        reassign(cluster, via, OFFSETS, &[OBSERVER]).await;
+        wait_for_broker(cluster, (via, OBSERVER), "it leads", |it| it.leaders == 1).await;
+        wait_until_coordinator(cluster, OBSERVER).await;
+        let member = become_stable(cluster, OBSERVER).await;
+        for (a, b) in [(1, 2), (2, 3), (3, 1)] {
+            block_link(cluster, a, b);
         }
-        let mut told = None;
+        let mut result = None;
         for _ in 0..30 {
-            told = beat(cluster, LATE, &member).await;
+            result = heartbeat(cluster, OBSERVER, &member).await;
             cluster.simulation.sleep(Duration::from_millis(500)).await;
         }
-        assert_eq!(told, Some(ErrorCode::NotCoordinator));
+        assert_eq!(result, Some(ErrorCode::NotCoordinator));
         cluster.simulation.heal_all();
-        until_it_coordinates(cluster, LATE).await;
+        wait_until_coordinator(cluster, OBSERVER).await;
         // Time goes on within a second, and the member has yet to be heard of.
         cluster.simulation.sleep(Duration::from_secs(2)).await;
-        assert_eq!(beat(cluster, LATE, &member).await, Some(ErrorCode::None));
+        assert_eq!(heartbeat(cluster, OBSERVER, &member).await, Some(ErrorCode::None));
     });
 }
 
 #[test]
-fn a_commit_that_waits_for_replicas_holds_up_nobody_but_who_insists_on_it() {
-    run_with(183, &[ONE], async |cluster| {
-        let (coordinator, others) = begin(cluster).await;
-        cut(cluster, coordinator, missable(cluster, &others));
-        let patience = Duration::from_millis(300);
+fn unreplicated_commit_delays_only_require_stable_fetches() {
+    run_with(183, &[ONE_PARTITION], async |cluster| {
+        let (coordinator, others) = set_up(cluster).await;
+        block_link(cluster, coordinator, non_controller(cluster, &others));
+        let timeout = Duration::from_millis(300);
         let connection = cluster.connect(coordinator).await.expect("it listens");
-        let commit = connection.ask_at(&commit_of(7), COMMIT, patience).await;
+        let commit =
+            connection.send_with_version(&commit_request(7), COMMIT_VERSION, timeout).await;
         assert!(commit.is_err(), "one in sync does not have it");
         assert_eq!(committed(cluster, coordinator).await, Ok(0));
         let connection = cluster.connect(coordinator).await.expect("it listens");
-        let stable = connection.ask_at(&fetch_all(true), FETCH, patience).await;
+        let stable = connection.send_with_version(&fetch_all(true), FETCH_VERSION, timeout).await;
         assert!(stable.is_err(), "it is on its way");
         cluster.simulation.heal_all();
         cluster.simulation.sleep(Duration::from_secs(5)).await;
@@ -314,9 +331,9 @@ fn a_commit_that_waits_for_replicas_holds_up_nobody_but_who_insists_on_it() {
 }
 
 #[test]
-fn who_does_not_coordinate_knows_nothing_of_resets() {
-    run_with(181, &[ONE], async |cluster| {
-        let (coordinator, others) = begin(cluster).await;
+fn reset_on_another_broker_returns_not_coordinator() {
+    run_with(181, &[ONE_PARTITION], async |cluster| {
+        let (coordinator, others) = set_up(cluster).await;
         let topic = reset_group_offsets::request::ResetTopic {
             name: Str::from_static("missing"),
             partitions: vec![Default::default()],
@@ -328,63 +345,68 @@ fn who_does_not_coordinate_knows_nothing_of_resets() {
             topics: vec![topic],
             ..Default::default()
         };
-        for (at, expected) in [
+        for (broker, expected) in [
             (coordinator, ErrorCode::UnknownTopicOrPartition),
             (others[0], ErrorCode::NotCoordinator),
         ] {
-            let answer = ask(cluster, at, request.clone()).await;
-            assert_eq!(ErrorCode::from_number(answer.error_code), Some(expected), "broker {at}");
+            let response = send_to(cluster, broker, request.clone()).await;
+            assert_eq!(
+                ErrorCode::from_number(response.error_code),
+                Some(expected),
+                "broker {broker}"
+            );
         }
     });
 }
 
 /// Runs `test` while broker [`LATE`] reads its groups, which takes five seconds; names it another one.
-fn while_groups_are_read(seed: u64, test: impl AsyncFnOnce(&Cluster, i32)) {
+fn while_coordinator_loads(seed: u64, test: impl AsyncFnOnce(&Cluster, i32)) {
     // Of two segments the first is closed: it takes the disk to read it.
-    let settings = [ONE, ("offsets.topic.replication.factor", "1"), ("log.roll.ms", "1000")];
+    let settings =
+        [ONE_PARTITION, ("offsets.topic.replication.factor", "1"), ("log.roll.ms", "1000")];
     run_with(seed, &settings, async |cluster| {
-        let (through, _) = begin(cluster).await;
+        let (via, _) = set_up(cluster).await;
         commit(cluster).await;
-        cluster.start(LATE);
-        cluster.settle().await;
-        reassign(cluster, through, OFFSETS, &[LATE]).await;
-        until(cluster, (through, LATE), "it leads", |it| it.leaders == 1).await;
-        cluster.kill(LATE);
-        until(cluster, (through, LATE), "it is fenced", |it| it.is_fenced).await;
+        cluster.start(OBSERVER);
+        cluster.wait_until_ready().await;
+        reassign(cluster, via, OFFSETS, &[OBSERVER]).await;
+        wait_for_broker(cluster, (via, OBSERVER), "it leads", |it| it.leaders == 1).await;
+        cluster.kill(OBSERVER);
+        wait_for_broker(cluster, (via, OBSERVER), "it is fenced", |it| it.is_fenced).await;
         let slow = Duration::from_secs(5)..Duration::from_millis(5001);
         let slow = PoolLatency { read: slow, ..PoolLatency::default() };
-        cluster.simulation.set_pool_latency(cluster.host(LATE), slow);
-        cluster.start(LATE);
-        until(cluster, (through, LATE), "it leads again", |it| it.leaders == 1).await;
-        assert!(!cluster.serves(LATE), "it has yet to read what groups have committed");
-        test(cluster, through).await;
+        cluster.simulation.set_pool_latency(cluster.host(OBSERVER), slow);
+        cluster.start(OBSERVER);
+        wait_for_broker(cluster, (via, OBSERVER), "it leads again", |it| it.leaders == 1).await;
+        assert!(!cluster.is_serving(OBSERVER), "it has yet to read what groups have committed");
+        test(cluster, via).await;
     });
 }
 
-async fn has_stopped(cluster: &Cluster) {
-    let ended = |it: &Cluster| !it.simulation.is_running(it.host(LATE));
-    cluster.within(Duration::from_secs(20), "it stops", ended).await;
-    assert_eq!((cluster.failure(LATE), cluster.is_marked_clean(LATE)), (None, true));
+async fn assert_stops_cleanly(cluster: &Cluster) {
+    let has_exited = |it: &Cluster| !it.simulation.is_running(it.host(OBSERVER));
+    cluster.wait_until(Duration::from_secs(20), "it stops", has_exited).await;
+    assert_eq!((cluster.failure(OBSERVER), cluster.is_marked_clean(OBSERVER)), (None, true));
 }
 
 /// From when it leads the others count on it: one that then ends without a word is missed for as long as a crashed one.
 #[test]
-fn a_broker_that_is_told_to_stop_while_it_reads_its_groups_stops_cleanly() {
-    while_groups_are_read(164, async |cluster, _| {
-        cluster.stop(LATE);
-        has_stopped(cluster).await;
+fn broker_stopped_while_loading_groups_shuts_down_cleanly() {
+    while_coordinator_loads(164, async |cluster, _| {
+        cluster.stop(OBSERVER);
+        assert_stops_cleanly(cluster).await;
     });
 }
 
 #[test]
-fn a_broker_that_is_told_to_stop_while_it_starts_keeps_the_lease_for_that() {
-    while_groups_are_read(165, async |cluster, through| {
-        let own = (LATE, "broker-4", 60_000);
-        assert_eq!(lease(cluster, through, ACQUIRE, own).await.error_code, 0);
+fn broker_stopped_during_startup_keeps_its_disruption_lease() {
+    while_coordinator_loads(165, async |cluster, via| {
+        let own_lease = (OBSERVER, "broker-4", 60_000);
+        assert_eq!(lease(cluster, via, ACQUIRE, own_lease).await.error_code, 0);
         // It waits for who copies what it leads, and has read its groups before.
-        reassign(cluster, through, OFFSETS, &[LATE, through]).await;
-        cluster.stop(LATE);
-        has_stopped(cluster).await;
-        assert_eq!(lease(cluster, through, TELL, (-1, "", 0)).await.broker_id, LATE);
+        reassign(cluster, via, OFFSETS, &[OBSERVER, via]).await;
+        cluster.stop(OBSERVER);
+        assert_stops_cleanly(cluster).await;
+        assert_eq!(lease(cluster, via, DESCRIBE, (-1, "", 0)).await.broker_id, OBSERVER);
     });
 }

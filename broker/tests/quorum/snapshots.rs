@@ -3,81 +3,81 @@
 use std::time::Duration;
 
 use super::cluster::{NODES, run, run_with};
-use super::throttles::set;
-use super::upkeep::others;
+use super::maintenance::others;
+use super::throttles::set_config;
 
 fn names(count: usize) -> Vec<String> {
     (0..count).map(|number| format!("topic-{number:03}")).collect()
 }
 
 #[test]
-fn a_voter_that_was_away_gets_a_snapshot() {
+fn lagging_voter_receives_a_snapshot() {
     // Beyond what is kept behind a snapshot, and several of them.
     const TOPICS: usize = 450;
-    let small = [
+    let settings = [
         ("metadata.log.max.record.bytes.between.snapshots", "2000"),
         // That is about clients: a snapshot has more.
         ("socket.request.max.bytes", "4096"),
     ];
-    run_with(60, &small, async |cluster| {
-        let leader = cluster.settle().await;
-        let away = NODES.into_iter().find(|id| *id != leader).expect("there are others");
-        cluster.kill(away);
+    run_with(60, &settings, async |cluster| {
+        let leader = cluster.wait_until_ready().await;
+        let down = NODES.into_iter().find(|id| *id != leader).expect("there are others");
+        cluster.kill(down);
         let names = names(TOPICS);
         for name in &names {
             cluster.create(name).await;
         }
         assert!(cluster.has_file(leader, "quorum.snapshot"));
-        assert!(!cluster.has_file(away, "quorum.snapshot"));
-        cluster.start(away);
-        cluster.settle().await;
-        cluster.knows(away, &names).await;
+        assert!(!cluster.has_file(down, "quorum.snapshot"));
+        cluster.start(down);
+        cluster.wait_until_ready().await;
+        cluster.wait_for_topics(down, &names).await;
         assert!(
-            cluster.has_file(away, "quorum.snapshot"),
+            cluster.has_file(down, "quorum.snapshot"),
             "the entries are gone: it got all at once"
         );
         // What is on disk is enough for the next start.
         NODES.into_iter().for_each(|id| cluster.power_loss(id));
         NODES.into_iter().for_each(|id| cluster.start(id));
-        cluster.settle().await;
+        cluster.wait_until_ready().await;
         for id in NODES {
-            cluster.knows(id, &names).await;
+            cluster.wait_for_topics(id, &names).await;
         }
     });
 }
 
 /// If it ended, its next start would be told the same, before anything could make room.
 #[test]
-fn a_voter_without_room_for_what_is_decided_waits_for_some() {
+fn voter_with_a_full_disk_waits_for_space() {
     // Together they are more than the metadata log has blocks for.
     const DECISIONS: usize = 200;
-    for (seed, leads) in [(135, false), (136, true)] {
+    for (seed, is_leader) in [(135, false), (136, true)] {
         run(seed, async |cluster| {
-            let leader = cluster.settle().await;
+            let leader = cluster.wait_until_ready().await;
             cluster.create("topic-000").await;
-            let full = if leads { leader } else { others(leader, leader)[0] };
-            let disk = cluster.simulation.disk(cluster.host(full));
+            let full_node = if is_leader { leader } else { others(leader, leader)[0] };
+            let disk = cluster.simulation.disk(cluster.host(full_node));
             disk.set_capacity(0);
             for first in 0..DECISIONS {
                 let replicas = (first..first + 4000).map(|index| format!("{index}:1"));
                 let replicas = replicas.collect::<Vec<_>>().join(",");
                 let key = "leader.replication.throttled.replicas";
-                set(cluster, leader, (2, "topic-000"), key, &replicas).await;
+                set_config(cluster, leader, (2, "topic-000"), key, &replicas).await;
             }
             cluster.simulation.sleep(Duration::from_secs(2)).await;
             // It has to hear what was deleted, to make room.
             cluster.create("topic-001").await;
-            cluster.knows(full, &names(2)).await;
-            if !leads {
-                cluster.kill(full);
-                cluster.start(full);
-                cluster.settle().await;
-                cluster.knows(full, &names(2)).await;
+            cluster.wait_for_topics(full_node, &names(2)).await;
+            if !is_leader {
+                cluster.kill(full_node);
+                cluster.start(full_node);
+                cluster.wait_until_ready().await;
+                cluster.wait_for_topics(full_node, &names(2)).await;
             }
-            assert_eq!(cluster.failure(full), None, "seed {seed}");
+            assert_eq!(cluster.failure(full_node), None, "seed {seed}");
             disk.set_capacity(1 << 30);
             cluster.create("topic-002").await;
-            cluster.knows(full, &names(3)).await;
+            cluster.wait_for_topics(full_node, &names(3)).await;
         });
     }
 }

@@ -13,18 +13,18 @@ use world::Stream;
 use world::simulated::NetFaults;
 
 use super::cluster::{Cluster, PORT, run, run_with};
-use super::topics::{BATCH, RECORD, create_on, in_sync, produce, reassign};
-use super::upkeep::{ask, others};
+use super::maintenance::{others, send_to};
+use super::topics::{BATCH_BYTES, RECORD_BYTES, create_on, produce, reassign, wait_for_isr};
 
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
 
 const RECORDS: usize = 128;
-const BYTES: u64 = (RECORD * RECORDS) as u64;
+const BYTES: u64 = (RECORD_BYTES * RECORDS) as u64;
 
 /// A topic on one broker, with [`BYTES`] in it.
-async fn filled(cluster: &Cluster, through: i32, name: &str, on: i32) {
-    create_on(cluster, through, name, &[on]).await;
+async fn create_filled(cluster: &Cluster, via: i32, name: &str, broker: i32) {
+    create_on(cluster, via, name, &[broker]).await;
     produce(cluster, name, RECORDS).await;
 }
 
@@ -32,9 +32,9 @@ async fn filled(cluster: &Cluster, through: i32, name: &str, on: i32) {
 pub(crate) const ALL_BROKERS: (i8, &str) = (4, "");
 
 /// Changes a setting of a resource: its type and its name.
-pub(crate) async fn set(
+pub(crate) async fn set_config(
     cluster: &Cluster,
-    through: i32,
+    via: i32,
     (kind, name): (i8, &str),
     key: &str,
     value: &str,
@@ -53,8 +53,8 @@ pub(crate) async fn set(
     };
     let request =
         IncrementalAlterConfigsRequest { resources: vec![resource], ..Default::default() };
-    let answer = ask(cluster, through, request).await;
-    assert_eq!(answer.responses[0].error_code, 0, "{answer:?}");
+    let response = send_to(cluster, via, request).await;
+    assert_eq!(response.responses[0].error_code, 0, "{response:?}");
 }
 
 fn time_at(rate: u64, bytes: u64) -> Duration {
@@ -62,29 +62,36 @@ fn time_at(rate: u64, bytes: u64) -> Duration {
 }
 
 /// Copies one topic slowly, with these settings, and another at full speed meanwhile.
-fn check(seed: u64, rate: u64, throttled: impl Fn(i32, i32) -> [(i8, String, String, String); 2]) {
+fn assert_throttled(
+    seed: u64,
+    rate: u64,
+    throttled: impl Fn(i32, i32) -> [(i8, String, String, String); 2],
+) {
     run(seed, async |cluster| {
-        let through = cluster.settle().await;
-        let [from, to] = others(through, through)[..] else { unreachable!("two others") };
-        filled(cluster, through, "slow", from).await;
-        filled(cluster, through, "fast", from).await;
+        let via = cluster.wait_until_ready().await;
+        let [from, to] = others(via, via)[..] else { unreachable!("two others") };
+        create_filled(cluster, via, "slow", from).await;
+        create_filled(cluster, via, "fast", from).await;
         for (kind, name, key, value) in throttled(from, to) {
-            set(cluster, through, (kind, &name), &key, &value).await;
+            set_config(cluster, via, (kind, &name), &key, &value).await;
         }
-        reassign(cluster, through, "slow", &[from, to]).await;
-        reassign(cluster, through, "fast", &[from, to]).await;
-        let fast = in_sync(cluster, through, "fast", 2).await;
+        reassign(cluster, via, "slow", &[from, to]).await;
+        reassign(cluster, via, "fast", &[from, to]).await;
+        let fast = wait_for_isr(cluster, via, "fast", 2).await;
         assert!(fast < Duration::from_secs(2), "others are not slowed down: {fast:?}");
-        let slow = fast + in_sync(cluster, through, "slow", 2).await;
+        let slow = fast + wait_for_isr(cluster, via, "slow", 2).await;
         // The last batch is paid for when all is there.
-        let least = time_at(rate, BYTES - BATCH);
-        assert!(slow >= least, "{slow:?}, at least {least:?}");
-        assert!(slow < least * 3 / 2, "it is not slower than it should be: {slow:?}, {least:?}");
+        let minimum = time_at(rate, BYTES - BATCH_BYTES);
+        assert!(slow >= minimum, "{slow:?}, at least {minimum:?}");
+        assert!(
+            slow < minimum * 3 / 2,
+            "it is not slower than it should be: {slow:?}, {minimum:?}"
+        );
         // In sync, it costs producers nothing.
-        let began = cluster.simulation.elapsed();
+        let started_at = cluster.simulation.elapsed();
         produce(cluster, "slow", RECORDS).await;
-        let took = cluster.simulation.elapsed().saturating_sub(began);
-        assert!(took < Duration::from_secs(2), "{took:?}");
+        let elapsed = cluster.simulation.elapsed().saturating_sub(started_at);
+        assert!(elapsed < Duration::from_secs(2), "{elapsed:?}");
     });
 }
 
@@ -93,9 +100,9 @@ fn setting(kind: i8, name: &str, key: &str, value: &str) -> (i8, String, String,
 }
 
 #[test]
-fn a_follower_copies_no_faster_than_its_rate_until_it_is_in_sync() {
+fn follower_throttle_limits_a_replica_until_it_is_in_sync() {
     const RATE: u64 = 200_000;
-    check(130, RATE, |_, to| {
+    assert_throttled(130, RATE, |_, to| {
         let (name, replicas) = (to.to_string(), format!("0:{to}"));
         [
             setting(BROKER, &name, "follower.replication.throttled.rate", &RATE.to_string()),
@@ -105,9 +112,9 @@ fn a_follower_copies_no_faster_than_its_rate_until_it_is_in_sync() {
 }
 
 #[test]
-fn a_leader_sends_no_faster_than_its_rate_to_whom_is_not_in_sync() {
+fn leader_throttle_limits_out_of_sync_followers() {
     const RATE: u64 = 300_000;
-    check(131, RATE, |from, _| {
+    assert_throttled(131, RATE, |from, _| {
         let (name, replicas) = (from.to_string(), format!("0:{from}"));
         [
             setting(BROKER, &name, "leader.replication.throttled.rate", &RATE.to_string()),
@@ -117,40 +124,40 @@ fn a_leader_sends_no_faster_than_its_rate_to_whom_is_not_in_sync() {
 }
 
 #[test]
-fn a_rate_that_is_raised_acts_at_once() {
+fn raised_rate_applies_immediately() {
     run(132, async |cluster| {
-        let through = cluster.settle().await;
-        let [from, to] = others(through, through)[..] else { unreachable!("two others") };
-        filled(cluster, through, "slow", from).await;
+        let via = cluster.wait_until_ready().await;
+        let [from, to] = others(via, via)[..] else { unreachable!("two others") };
+        create_filled(cluster, via, "slow", from).await;
         let (rate, name) = ("follower.replication.throttled.rate", to.to_string());
-        set(cluster, through, (BROKER, &name), rate, "1000").await;
+        set_config(cluster, via, (BROKER, &name), rate, "1000").await;
         let replicas = "follower.replication.throttled.replicas";
-        set(cluster, through, (TOPIC, "slow"), replicas, "*").await;
-        reassign(cluster, through, "slow", &[from, to]).await;
+        set_config(cluster, via, (TOPIC, "slow"), replicas, "*").await;
+        reassign(cluster, via, "slow", &[from, to]).await;
         cluster.simulation.sleep(Duration::from_secs(10)).await;
-        set(cluster, through, (BROKER, &name), rate, "100000000").await;
-        let took = in_sync(cluster, through, "slow", 2).await;
-        assert!(took < Duration::from_secs(2), "{took:?}");
+        set_config(cluster, via, (BROKER, &name), rate, "100000000").await;
+        let elapsed = wait_for_isr(cluster, via, "slow", 2).await;
+        assert!(elapsed < Duration::from_secs(2), "{elapsed:?}");
     });
 }
 
 /// The leader must not go on to count what was asked for while the replica was paced.
 #[test]
-fn who_joins_while_others_are_paced_holds_up_no_acknowledgement() {
+fn replica_that_joins_while_others_are_throttled_delays_no_ack() {
     // When a Fetch ends, the leader looks once more at what it asks for. That would soon hide who was held up.
-    let waits_long = [("replica.fetch.wait.max.ms", "5000")];
-    run_with(155, &waits_long, async |cluster| {
-        let through = cluster.settle().await;
-        let [from, to] = others(through, through)[..] else { unreachable!("two others") };
-        filled(cluster, through, "large", from).await;
-        create_on(cluster, through, "busy", &[from, through]).await;
+    let long_poll = [("replica.fetch.wait.max.ms", "5000")];
+    run_with(155, &long_poll, async |cluster| {
+        let via = cluster.wait_until_ready().await;
+        let [from, to] = others(via, via)[..] else { unreachable!("two others") };
+        create_filled(cluster, via, "large", from).await;
+        create_on(cluster, via, "busy", &[from, via]).await;
         let (rate, name) = ("follower.replication.throttled.rate", to.to_string());
-        set(cluster, through, (BROKER, &name), rate, "200000").await;
+        set_config(cluster, via, (BROKER, &name), rate, "200000").await;
         for topic in ["large", "busy"] {
             let replicas = "follower.replication.throttled.replicas";
-            set(cluster, through, (TOPIC, topic), replicas, "*").await;
+            set_config(cluster, via, (TOPIC, topic), replicas, "*").await;
         }
-        reassign(cluster, through, "large", &[from, to]).await;
+        reassign(cluster, via, "large", &[from, to]).await;
         let record = || {
             let value = Some(Bytes::from_static(b"x"));
             ProducerRecord { topic: "busy".to_owned(), value, ..Default::default() }
@@ -167,52 +174,55 @@ fn who_joins_while_others_are_paced_holds_up_no_acknowledgement() {
                 pause().await;
             }
         };
-        let joins = async {
+        let add_replica = async {
             cluster.simulation.sleep(Duration::from_secs(1)).await;
-            reassign(cluster, through, "busy", &[from, through, to]).await;
-            in_sync(cluster, through, "busy", 3).await;
+            reassign(cluster, via, "busy", &[from, via, to]).await;
+            wait_for_isr(cluster, via, "busy", 3).await;
             has_joined.set(true);
         };
-        tokio::join!(load, joins);
+        tokio::join!(load, add_replica);
         let producer = Producer::new(cluster.clients(), ProducerOptions::default());
         for number in 0..100 {
-            let began = cluster.simulation.elapsed();
+            let started_at = cluster.simulation.elapsed();
             let delivery = producer.send(record()).await.expect("it is taken");
             delivery.wait().await.expect("it is written");
-            let took = cluster.simulation.elapsed().saturating_sub(began);
-            assert!(took < Duration::from_secs(1), "record {number}: {took:?}");
+            let elapsed = cluster.simulation.elapsed().saturating_sub(started_at);
+            assert!(elapsed < Duration::from_secs(1), "record {number}: {elapsed:?}");
             pause().await;
         }
-        let rest = in_sync(cluster, through, "large", 2).await;
-        assert!(rest > Duration::from_secs(1), "others were paced all the time: {rest:?}");
+        let remaining = wait_for_isr(cluster, via, "large", 2).await;
+        assert!(
+            remaining > Duration::from_secs(1),
+            "others were paced all the time: {remaining:?}"
+        );
     });
 }
 
 #[test]
-fn a_replica_is_copied_over_a_link_that_takes_long_for_all_that_is_allowed() {
-    const ALLOWED: &str = "33554432";
+fn replication_progresses_when_a_full_response_would_time_out() {
+    const FETCH_BYTES: &str = "33554432";
     let settings = [
-        ("replica.fetch.max.bytes", ALLOWED),
-        ("replica.fetch.response.max.bytes", ALLOWED),
+        ("replica.fetch.max.bytes", FETCH_BYTES),
+        ("replica.fetch.response.max.bytes", FETCH_BYTES),
         ("klamm.tail.cache.bytes", "268435456"),
     ];
     run_with(133, &settings, async |cluster| {
-        let through = cluster.settle().await;
-        let [from, to] = others(through, through)[..] else { unreachable!("two others") };
-        create_on(cluster, through, "large", &[from]).await;
+        let via = cluster.wait_until_ready().await;
+        let [from, to] = others(via, via)[..] else { unreachable!("two others") };
+        create_on(cluster, via, "large", &[from]).await;
         produce(cluster, "large", 12 * RECORDS).await;
         // A connection then carries 256 KiB in that time, and all of it in four seconds.
         let delay = Duration::from_millis(44)..Duration::from_millis(45);
         cluster.simulation.set_net_faults(NetFaults { delay, short_write: 0 });
-        reassign(cluster, through, "large", &[from, to]).await;
-        let took = in_sync(cluster, through, "large", 2).await;
-        assert!(took < Duration::from_secs(30), "{took:?}");
+        reassign(cluster, via, "large", &[from, to]).await;
+        let elapsed = wait_for_isr(cluster, via, "large", 2).await;
+        assert!(elapsed < Duration::from_secs(30), "{elapsed:?}");
     });
 }
 
 /// A request of 400 KiB, and a connection for it.
 async fn large_request(cluster: &Cluster) -> (Bytes, Box<dyn Stream>) {
-    let id = cluster.settle().await;
+    let id = cluster.wait_until_ready().await;
     let host = cluster.host(id).address().to_string();
     let clients = cluster.clients();
     let stream = clients.world().net.connect(&host, PORT).await.expect("it listens");
@@ -226,12 +236,12 @@ async fn large_request(cluster: &Cluster) -> (Bytes, Box<dyn Stream>) {
 }
 
 #[test]
-fn a_frame_may_take_long_if_it_comes_steadily() {
+fn slow_frame_is_accepted_if_it_arrives_steadily() {
     run(153, async |cluster| {
         let (frame, mut stream) = large_request(cluster).await;
         // 25 seconds.
-        for piece in frame.chunks(4 << 10) {
-            stream.write_all(piece).await.expect("it is read");
+        for chunk in frame.chunks(4 << 10) {
+            stream.write_all(chunk).await.expect("it is read");
             cluster.simulation.sleep(Duration::from_millis(250)).await;
         }
         assert!(stream.read_i32().await.is_ok_and(|length| length > 0), "it is answered");
@@ -239,13 +249,13 @@ fn a_frame_may_take_long_if_it_comes_steadily() {
 }
 
 #[test]
-fn a_client_that_is_gone_in_the_middle_of_a_frame_is_not_waited_for() {
+fn client_that_stalls_in_the_middle_of_a_frame_is_disconnected() {
     run(154, async |cluster| {
         let (frame, mut stream) = large_request(cluster).await;
         stream.write_all(&frame[..frame.len() - 1]).await.expect("it is read");
-        let began = cluster.simulation.elapsed();
+        let started_at = cluster.simulation.elapsed();
         assert!(stream.read_i32().await.is_err(), "it is over");
-        let took = cluster.simulation.elapsed().saturating_sub(began);
-        assert!(took < Duration::from_secs(21), "{took:?}");
+        let elapsed = cluster.simulation.elapsed().saturating_sub(started_at);
+        assert!(elapsed < Duration::from_secs(21), "{elapsed:?}");
     });
 }

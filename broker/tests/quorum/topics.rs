@@ -8,18 +8,18 @@ use wire::create_topics::request::{CreatableReplicaAssignment, CreatableTopic};
 use wire::{AlterPartitionReassignmentsRequest, CreateTopicsRequest, MetadataRequest, Str};
 
 use super::cluster::Cluster;
-use super::upkeep::ask;
+use super::maintenance::send_to;
 
 /// Bytes of a record's value.
-pub(crate) const RECORD: usize = 16 << 10;
+pub(crate) const RECORD_BYTES: usize = 16 << 10;
 /// Bytes of records, batched.
-pub(crate) const BATCH: u64 = 64 << 10;
+pub(crate) const BATCH_BYTES: u64 = 64 << 10;
 
 /// A topic with one partition, on these brokers.
-pub(crate) async fn create_on(cluster: &Cluster, through: i32, name: &str, on: &[i32]) {
+pub(crate) async fn create_on(cluster: &Cluster, via: i32, name: &str, brokers: &[i32]) {
     let assignment = CreatableReplicaAssignment {
         partition_index: 0,
-        broker_ids: on.to_vec(),
+        broker_ids: brokers.to_vec(),
         ..Default::default()
     };
     let topic = CreatableTopic {
@@ -30,18 +30,18 @@ pub(crate) async fn create_on(cluster: &Cluster, through: i32, name: &str, on: &
         ..Default::default()
     };
     let request = CreateTopicsRequest { topics: vec![topic], ..Default::default() };
-    let created = ask(cluster, through, request).await.topics.remove(0);
+    let created = send_to(cluster, via, request).await.topics.remove(0);
     assert_eq!(created.error_code, 0, "{:?}", created.error_message);
 }
 
 /// Sends so many records, and waits until they are acknowledged.
 pub(crate) async fn produce(cluster: &Cluster, name: &str, records: usize) {
-    let batch_bytes = usize::try_from(BATCH).expect("it is small");
+    let batch_bytes = usize::try_from(BATCH_BYTES).expect("it is small");
     let options = ProducerOptions { batch_bytes, ..Default::default() };
     let producer = Producer::new(cluster.clients(), options);
     let mut deliveries = Vec::new();
     for _ in 0..records {
-        let value = Some(vec![b'x'; RECORD].into());
+        let value = Some(vec![b'x'; RECORD_BYTES].into());
         let record = ProducerRecord { topic: name.to_owned(), value, ..Default::default() };
         deliveries.push(producer.send(record).await.expect("it is taken"));
     }
@@ -50,7 +50,7 @@ pub(crate) async fn produce(cluster: &Cluster, name: &str, records: usize) {
     }
 }
 
-pub(crate) async fn reassign(cluster: &Cluster, through: i32, name: &str, replicas: &[i32]) {
+pub(crate) async fn reassign(cluster: &Cluster, via: i32, name: &str, replicas: &[i32]) {
     let partition = ReassignablePartition {
         partition_index: 0,
         replicas: Some(replicas.to_vec()),
@@ -62,20 +62,25 @@ pub(crate) async fn reassign(cluster: &Cluster, through: i32, name: &str, replic
         ..Default::default()
     };
     let request = AlterPartitionReassignmentsRequest { topics: vec![topic], ..Default::default() };
-    let answer = ask(cluster, through, request).await;
-    assert_eq!(answer.responses[0].partitions[0].error_code, 0, "{answer:?}");
+    let response = send_to(cluster, via, request).await;
+    assert_eq!(response.responses[0].partitions[0].error_code, 0, "{response:?}");
 }
 
 /// How long it takes until the partition has so many replicas in sync.
-pub(crate) async fn in_sync(cluster: &Cluster, through: i32, name: &str, count: usize) -> Duration {
-    let began = cluster.simulation.elapsed();
+pub(crate) async fn wait_for_isr(
+    cluster: &Cluster,
+    via: i32,
+    name: &str,
+    count: usize,
+) -> Duration {
+    let started_at = cluster.simulation.elapsed();
     for _ in 0..10_000 {
         let request = MetadataRequest { topics: None, ..Default::default() };
-        let answer = ask(cluster, through, request).await;
-        let topic = answer.topics.iter().find(|it| it.name.as_deref() == Some(name));
+        let response = send_to(cluster, via, request).await;
+        let topic = response.topics.iter().find(|it| it.name.as_deref() == Some(name));
         let partition = &topic.expect("it was created").partitions[0];
         if partition.isr_nodes.len() == count {
-            return cluster.simulation.elapsed().saturating_sub(began);
+            return cluster.simulation.elapsed().saturating_sub(started_at);
         }
         cluster.simulation.sleep(Duration::from_millis(20)).await;
     }

@@ -13,7 +13,7 @@ use crate::failure::Failure;
 use crate::{environment, logging, session, user_file};
 
 /// How often a broker that is kept stopped looks whether it still is.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Run a single broker from a properties file.
 #[derive(Debug, clap::Args)]
@@ -42,26 +42,26 @@ pub(crate) struct BrokerArgs {
 pub(crate) fn run(args: &BrokerArgs) -> Result<(), Failure> {
     let world = session::world();
     let Some(variables) = wait_for_variables(args, &world)? else { return Ok(()) };
-    let (settings, is_fenced) = read(args, &variables)?;
-    environment::warn_of_kafka_variables(args.kafka_env);
+    let (settings, is_fenced) = read_settings(args, &variables)?;
+    environment::warn_about_kafka_variables(args.kafka_env);
     settings.warnings().iter().for_each(|warning| tracing::warn!("{warning}"));
     if is_fenced {
         return stay_fenced(args, &variables, &world, settings);
     }
     session::run(async move {
         // One for both: a signal between two would be nobody's.
-        let mut stop_asked = Box::pin(session::stop_asked());
+        let mut shutdown = Box::pin(session::shutdown_signal());
         let running = tokio::select! {
             biased;
-            asked = &mut stop_asked => {
-                asked?;
+            result = &mut shutdown => {
+                result?;
                 logging::announce("stopped during startup");
                 return Ok(());
             }
-            entered = session::enter_broker(&world, settings) => entered.map_err(Failure::new)?,
+            launched = session::launch_broker(&world, settings) => launched.map_err(Failure::new)?,
         };
-        let serves = async {
-            running.served().await;
+        let announce_addresses = async {
+            running.wait_until_serving().await;
             for (name, address) in running.addresses() {
                 logging::announce(format_args!("listening on {address} ({name})"));
             }
@@ -75,21 +75,21 @@ pub(crate) fn run(args: &BrokerArgs) -> Result<(), Failure> {
         };
         tokio::select! {
             biased;
-            asked = stop_asked => asked?,
-            why = running.failed() => {
+            result = shutdown => result?,
+            error = running.failed() => {
                 let hint = "free space in log.dirs or replace the disk, then restart the broker";
-                return Err(Failure::new(why).or_hint(hint));
+                return Err(Failure::new(error).or_hint(hint));
             }
-            () = serves => {}
+            () = announce_addresses => {}
         }
         logging::announce("stopping");
         tokio::select! {
             biased;
             () = running.wait_until_safe() => {}
             // Nobody is helped by waiting any more.
-            why = running.failed() => logging::announce(why),
-            again = session::stop_asked() => {
-                again?;
+            error = running.failed() => logging::announce(error),
+            second_signal = session::shutdown_signal() => {
+                second_signal?;
                 logging::announce("second signal received; stopping immediately");
             }
         }
@@ -126,7 +126,7 @@ fn wait_for_variables(
                 logging::announce(format_args!("waiting for {name} in {}", file.display()));
             }
             while content()?.is_empty() {
-                world.clock.sleep(LOOK_EVERY / 5).await;
+                world.clock.sleep(POLL_INTERVAL / 5).await;
             }
             variables.push((name.clone(), content()?));
         }
@@ -136,13 +136,16 @@ fn wait_for_variables(
         tokio::select! {
             biased;
             variables = read_all => variables,
-            asked = session::stop_asked() => asked.map(|()| None),
+            result = session::shutdown_signal() => result.map(|()| None),
         }
     })
 }
 
 /// The settings, and whether the broker is to be kept stopped.
-fn read(args: &BrokerArgs, variables: &[(String, String)]) -> Result<(Settings, bool), Failure> {
+fn read_settings(
+    args: &BrokerArgs,
+    variables: &[(String, String)],
+) -> Result<(Settings, bool), Failure> {
     let file = args.config.as_deref().map(user_file::properties).transpose().map_err(|error| {
         Failure::new(error)
             .or_hint("--config takes a properties file with lines such as log.dirs=/var/lib/klamm")
@@ -151,15 +154,15 @@ fn read(args: &BrokerArgs, variables: &[(String, String)]) -> Result<(Settings, 
         true => KafkaEnvironment::read(environment::variables()).settings,
         false => Properties::new(),
     };
-    let mut fixed = config::sources::merge_with_kafka(
+    let mut properties = config::sources::merge_with_kafka(
         &file.unwrap_or_default(),
         kafka,
         environment::variables().chain(variables.iter().cloned()),
         &args.set,
     )
-    .map_err(|error| in_file(args, &error))?;
-    let is_fenced = fixed.remove(FENCED).is_some_and(|it| it == "true");
-    let settings = Settings::resolve(fixed).map_err(|error| in_file(args, &error))?;
+    .map_err(|error| config_failure(args, &error))?;
+    let is_fenced = properties.remove(FENCED).is_some_and(|it| it == "true");
+    let settings = Settings::resolve(properties).map_err(|error| config_failure(args, &error))?;
     Ok((settings, is_fenced))
 }
 
@@ -173,16 +176,16 @@ fn stay_fenced(
 ) -> Result<(), Failure> {
     logging::announce("this broker is fenced and stays idle until `kubectl klamm unfence`");
     session::run(async {
-        let is_over = async {
-            while read(args, variables).is_ok_and(|(_, is_fenced)| is_fenced) {
-                world.clock.sleep(LOOK_EVERY).await;
+        let unfenced = async {
+            while read_settings(args, variables).is_ok_and(|(_, is_fenced)| is_fenced) {
+                world.clock.sleep(POLL_INTERVAL).await;
             }
         };
         tokio::select! {
             biased;
-            asked = session::stop_asked() => asked,
-            failed = Broker::stay_fenced(world.clone(), settings) => failed.map_err(Failure::new),
-            () = is_over => {
+            result = session::shutdown_signal() => result,
+            result = Broker::run_fenced(world.clone(), settings) => result.map_err(Failure::new),
+            () = unfenced => {
                 logging::announce("this broker is no longer fenced; exiting so that it restarts");
                 Ok(())
             }
@@ -190,7 +193,7 @@ fn stay_fenced(
     })
 }
 
-fn in_file(args: &BrokerArgs, error: &config::ConfigError) -> Failure {
+fn config_failure(args: &BrokerArgs, error: &config::ConfigError) -> Failure {
     match &args.config {
         Some(path) => Failure::new(format!("{}: {error}", path.display())),
         None => Failure::new(error),

@@ -9,11 +9,11 @@ use operator::tenancy::deletes_data;
 use world::{Disk, World};
 
 use crate::failure::Failure;
-use crate::up::{data_dir_of, deletions, files};
+use crate::up::{default_data_dir, deletions, files};
 use crate::{options, output, session, status_file};
 
 /// How often it is looked whether the resources have gone.
-const LOOK_EVERY: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Delete the resources in manifests, following their deletion policy.
 #[derive(Debug, clap::Args)]
@@ -43,7 +43,7 @@ pub(crate) fn run(args: &DeleteArgs) -> Result<(), Failure> {
     let mut by_dir: BTreeMap<PathBuf, Vec<Key>> = BTreeMap::new();
     for resource in files::Files::open(&args.file)?.declared().into_values() {
         let cluster = resource.cluster_key().name;
-        let dir = args.data_dir.clone().unwrap_or_else(|| data_dir_of(&cluster));
+        let dir = args.data_dir.clone().unwrap_or_else(|| default_data_dir(&cluster));
         by_dir.entry(dir).or_default().push(resource.key());
     }
     if by_dir.is_empty() {
@@ -63,8 +63,8 @@ pub(crate) fn run(args: &DeleteArgs) -> Result<(), Failure> {
             }
             // As they go: the Cluster's brokers delete its topics.
             keys.sort_by_key(|key| key.kind == Kind::Cluster);
-            let keys = known(&*world.disk, &dir, keys)?;
-            deletions::ask(&*world.disk, &dir, &keys)?;
+            let keys = deletable_keys(&*world.disk, &dir, keys)?;
+            deletions::request(&*world.disk, &dir, &keys)?;
             wait(&world, &dir, &keys, args.timeout).await?;
         }
         Ok(())
@@ -72,11 +72,12 @@ pub(crate) fn run(args: &DeleteArgs) -> Result<(), Failure> {
 }
 
 /// What `klamm up` still has of `keys`. What it never had it cannot delete, and nobody would notice.
-fn known(disk: &dyn Disk, dir: &Path, keys: Vec<Key>) -> Result<Vec<Key>, Failure> {
+fn deletable_keys(disk: &dyn Disk, dir: &Path, keys: Vec<Key>) -> Result<Vec<Key>, Failure> {
     let file = status_file::read(disk, dir)?.unwrap_or_default();
-    let keys_of = |all: &[Resource]| all.iter().map(Resource::key).collect::<BTreeSet<Key>>();
-    let (there, gone) = (keys_of(&file.resources), keys_of(&file.deleted));
-    let is_known = |key: &Key| there.contains(key) || gone.contains(key);
+    let keys_of =
+        |resources: &[Resource]| resources.iter().map(Resource::key).collect::<BTreeSet<Key>>();
+    let (existing, deleted) = (keys_of(&file.resources), keys_of(&file.deleted));
+    let is_known = |key: &Key| existing.contains(key) || deleted.contains(key);
     if let Some(key) = keys.iter().find(|key| !is_known(key)) {
         return Err(Failure::new(format!(
             "the `klamm up` in {} does not manage {key}",
@@ -94,9 +95,9 @@ fn known(disk: &dyn Disk, dir: &Path, keys: Vec<Key>) -> Result<Vec<Key>, Failur
             .hint("if you mean to delete it, set spec.deletionProtection to false first"));
     }
     if file.resources.iter().filter(is_protected).any(|it| it.kind() == Kind::Cluster) {
-        let inherits =
+        let inherits_protection =
             |it: &&Resource| it.policy().deletion_protection().is_none() && deletes_data(it);
-        for key in file.resources.iter().filter(inherits).map(Resource::key) {
+        for key in file.resources.iter().filter(inherits_protection).map(Resource::key) {
             if keys.contains(&key) {
                 output::warning(format_args!(
                     "the data of {key} is kept, because the Cluster has deletionProtection"
@@ -104,36 +105,38 @@ fn known(disk: &dyn Disk, dir: &Path, keys: Vec<Key>) -> Result<Vec<Key>, Failur
             }
         }
     }
-    let (there, gone): (Vec<Key>, Vec<Key>) = keys.into_iter().partition(|it| there.contains(it));
-    for key in gone {
+    let (existing, deleted): (Vec<Key>, Vec<Key>) =
+        keys.into_iter().partition(|it| existing.contains(it));
+    for key in deleted {
         output::line(format_args!("{key} was already deleted"))?;
     }
-    Ok(there)
+    Ok(existing)
 }
 
 async fn wait(world: &World, dir: &Path, keys: &[Key], timeout: Duration) -> Result<(), Failure> {
-    let until = world.clock.tick() + timeout;
+    let deadline = world.clock.tick() + timeout;
     loop {
-        world.clock.sleep(LOOK_EVERY).await;
-        let there = status_file::read(&*world.disk, dir)?.map(|file| file.resources);
-        let there = there.unwrap_or_default();
-        let is_asked = deletions::is_asked(&*world.disk, dir);
-        let left = keys.iter().find(|key| match key.kind {
+        world.clock.sleep(POLL_INTERVAL).await;
+        let existing = status_file::read(&*world.disk, dir)?.map(|file| file.resources);
+        let existing = existing.unwrap_or_default();
+        let is_pending = deletions::is_pending(&*world.disk, dir);
+        let remaining = keys.iter().find(|key| match key.kind {
             // Once no broker runs, nobody writes the file.
             Kind::Cluster => status_file::is_running(&*world.disk, dir),
-            _ => there.iter().any(|it| it.key() == **key),
+            _ => existing.iter().any(|it| it.key() == **key),
         });
-        match left {
-            None if !is_asked => break,
-            Some(key) if world.clock.tick() >= until => {
-                let found = there.iter().find(|it| it.key() == *key);
-                let why = found.map(|it| status_file::ready(it).2).unwrap_or_default();
+        match remaining {
+            None if !is_pending => break,
+            Some(key) if world.clock.tick() >= deadline => {
+                let resource = existing.iter().find(|it| it.key() == *key);
+                let reason =
+                    resource.map(|it| status_file::ready_columns(it).2).unwrap_or_default();
                 return Err(Failure::new(format!(
-                    "timed out waiting for the deletion of {key}: {why}"
+                    "timed out waiting for the deletion of {key}: {reason}"
                 ))
                 .hint("the deletion continues in the background; follow it with `klamm get`"));
             }
-            None if world.clock.tick() >= until => {
+            None if world.clock.tick() >= deadline => {
                 return Err(Failure::new("`klamm up` is not responding")
                     .hint("check its output for errors"));
             }

@@ -52,7 +52,7 @@ enum KindArg {
 }
 
 impl KindArg {
-    fn holds(self, kind: Kind) -> bool {
+    fn includes(self, kind: Kind) -> bool {
         match self {
             Self::All => true,
             Self::Users => kind == Kind::User,
@@ -72,13 +72,13 @@ pub(crate) fn run(args: &GetArgs) -> Result<(), Failure> {
         return from_brokers(args);
     }
     files.iter().flat_map(|file| &file.file_errors).for_each(output::warning);
-    let wanted: Vec<(&StatusFile, &Resource)> = files
+    let selected: Vec<(&StatusFile, &Resource)> = files
         .iter()
         .flat_map(|file| file.resources.iter().map(move |resource| (file, resource)))
-        .filter(|(_, resource)| args.kind.holds(resource.kind()))
+        .filter(|(_, resource)| args.kind.includes(resource.kind()))
         .filter(|(_, it)| args.name.as_ref().is_none_or(|name| it.key().name == *name))
         .collect();
-    if wanted.is_empty() && args.name.is_some() {
+    if selected.is_empty() && args.name.is_some() {
         return Err(Failure::new(format!(
             "resource {} not found",
             args.name.as_deref().unwrap_or_default()
@@ -87,19 +87,19 @@ pub(crate) fn run(args: &GetArgs) -> Result<(), Failure> {
     }
     match args.output {
         Format::Json => {
-            let items: Vec<_> = wanted.iter().map(|(_, it)| Resource::to_json(it)).collect();
+            let items: Vec<_> = selected.iter().map(|(_, it)| Resource::to_json(it)).collect();
             output::json(&items)
         }
-        Format::Text => print(&wanted),
+        Format::Text => print(&selected),
     }
 }
 
-fn print(wanted: &[(&StatusFile, &Resource)]) -> Result<(), Failure> {
+fn print(selected: &[(&StatusFile, &Resource)]) -> Result<(), Failure> {
     let mut is_first = true;
     for kind in Kind::ALL {
         let mut table = table(kind);
         let mut is_empty = true;
-        for (file, resource) in wanted.iter().filter(|(_, it)| it.kind() == kind) {
+        for (file, resource) in selected.iter().filter(|(_, it)| it.kind() == kind) {
             let mut cells = row(resource);
             if file.unmanaged.contains(&resource.key().to_string()) {
                 cells.push("unmanaged: not declared in any file".to_owned());
@@ -137,14 +137,14 @@ pub(crate) fn table(kind: Kind) -> Table {
 
 /// A resource's cells in the table of its kind.
 pub(crate) fn row(resource: &Resource) -> Vec<String> {
-    let (ready, status, message) = status_file::ready(resource);
+    let (ready, status, message) = status_file::ready_columns(resource);
     let number = |number: Option<i32>| number.map_or(String::new(), |number| number.to_string());
     let name = resource.key().name;
     match resource {
         Resource::Cluster(it) => {
-            let found = it.status.clone().unwrap_or_default();
-            let bootstrap = found.listeners.first().map(|it| it.bootstrap.clone());
-            let brokers = found.ready_replicas.to_string();
+            let resource_status = it.status.clone().unwrap_or_default();
+            let bootstrap = resource_status.listeners.first().map(|it| it.bootstrap.clone());
+            let brokers = resource_status.ready_replicas.to_string();
             let desired = it.spec.node_count().to_string();
             vec![name, ready, brokers, desired, status, bootstrap.unwrap_or_default(), message]
         }
@@ -165,23 +165,29 @@ pub(crate) fn row(resource: &Resource) -> Vec<String> {
             ]
         }
         Resource::User(it) => {
-            let found = it.status.clone().unwrap_or_default();
-            let (principal, secret) =
-                (found.principal.unwrap_or_default(), found.secret_name.unwrap_or_default());
+            let resource_status = it.status.clone().unwrap_or_default();
+            let (principal, secret) = (
+                resource_status.principal.unwrap_or_default(),
+                resource_status.secret_name.unwrap_or_default(),
+            );
             vec![name, it.spec.cluster_ref.name.clone(), principal, secret, ready, status, message]
         }
         Resource::Topic(it) => {
-            let found = it.status.clone().unwrap_or_default();
-            let (partitions, replicas) = (number(found.partitions), number(found.replicas));
+            let resource_status = it.status.clone().unwrap_or_default();
+            let (partitions, replicas) =
+                (number(resource_status.partitions), number(resource_status.replicas));
             let cluster = it.spec.cluster_ref.name.clone();
             vec![name, cluster, partitions, replicas, ready, status, message]
         }
         Resource::ConsumerGroup(it) => {
-            let found = it.status.clone().unwrap_or_default();
-            let state = found.state.map_or(String::new(), |state| format!("{state:?}"));
-            let lag = found.lag.map_or(String::new(), |lag| lag.total.to_string());
-            let reset = found.last_reset.map_or(String::new(), |last| format!("{:?}", last.phase));
-            let (cluster, members) = (it.spec.cluster_ref.name.clone(), found.members.to_string());
+            let resource_status = it.status.clone().unwrap_or_default();
+            let state = resource_status.state.map_or(String::new(), |state| format!("{state:?}"));
+            let lag = resource_status.lag.map_or(String::new(), |lag| lag.total.to_string());
+            let reset = resource_status
+                .last_reset
+                .map_or(String::new(), |last| format!("{:?}", last.phase));
+            let (cluster, members) =
+                (it.spec.cluster_ref.name.clone(), resource_status.members.to_string());
             vec![name, cluster, state, members, lag, reset, ready, status, message]
         }
     }
@@ -199,16 +205,16 @@ fn from_brokers(args: &GetArgs) -> Result<(), Failure> {
     session::run(async {
         let admin = session::admin(&args.connect)?;
         let cluster = admin.describe_cluster().await?;
-        let is_wanted = |name: &str| args.name.as_deref().is_none_or(|wanted| wanted == name);
+        let is_selected = |name: &str| args.name.as_deref().is_none_or(|filter| filter == name);
         let mut topics = Vec::new();
-        if args.kind.holds(Kind::Topic) {
+        if args.kind.includes(Kind::Topic) {
             topics = topic::gather(&admin, false).await?;
-            topics.retain(|row| is_wanted(&row.name));
+            topics.retain(|row| is_selected(&row.name));
         }
         let mut groups = Vec::new();
-        if args.kind.holds(Kind::ConsumerGroup) {
+        if args.kind.includes(Kind::ConsumerGroup) {
             groups = group::gather(&admin).await?;
-            groups.retain(|row| is_wanted(&row.name));
+            groups.retain(|row| is_selected(&row.name));
         }
         let addresses: Vec<_> = cluster.brokers.iter().map(|it| it.address.clone()).collect();
         if args.output == Format::Json {
@@ -218,7 +224,7 @@ fn from_brokers(args: &GetArgs) -> Result<(), Failure> {
                 &json!({ "cluster": cluster, "topics": topics, "groups": groups }),
             );
         }
-        if args.kind.holds(Kind::Cluster) {
+        if args.kind.includes(Kind::Cluster) {
             let mut table = Table::new(&["CLUSTER", "BROKERS", "BOOTSTRAP"]);
             let brokers = addresses.len().to_string();
             table.row([cluster.cluster_id, brokers, addresses.join(",")]);

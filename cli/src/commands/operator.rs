@@ -9,7 +9,7 @@ use crate::failure::Failure;
 use crate::{output, session};
 
 /// Where a pod finds the namespace that it runs in.
-const NAMESPACE: &str = "/var/run/secrets/kubernetes.io/serviceaccount/namespace";
+const NAMESPACE_FILE: &str = "/var/run/secrets/kubernetes.io/serviceaccount/namespace";
 /// The namespace of an operator that runs outside of Kubernetes and is told none.
 const DEFAULT_NAMESPACE: &str = "klamm-system";
 
@@ -71,7 +71,7 @@ pub(crate) fn run(args: &OperatorArgs) -> Result<(), Failure> {
             Failure::usage(format!("--http {address}: {error}")).hint("for example 0.0.0.0:9644")
         })?),
     };
-    let namespace = args.namespace.clone().or_else(|| read(NAMESPACE));
+    let namespace = args.namespace.clone().or_else(|| read(NAMESPACE_FILE));
     let identity = args.identity.clone().or_else(|| read("/proc/sys/kernel/hostname"));
     let options = Options {
         namespaces: args.watch_namespaces.iter().filter(|it| !it.is_empty()).cloned().collect(),
@@ -89,17 +89,19 @@ pub(crate) fn run(args: &OperatorArgs) -> Result<(), Failure> {
     };
     if args.check {
         return session::run(async move {
-            let told = kubernetes::check(world, options).await.map_err(|why| {
-                Failure::new(why).hint("check the operator's log and `helm status`")
+            let summary = kubernetes::check(world, options).await.map_err(|error| {
+                Failure::new(error).hint("check the operator's log and `helm status`")
             })?;
-            output::line(&told)
+            output::line(&summary)
         });
     }
     if args.release {
         return session::run(async move {
             let released = match args.stop.clone() {
-                Some(deployment) => kubernetes::stop_and_release(world, options, deployment),
-                None => kubernetes::release(world, options),
+                Some(deployment) => {
+                    kubernetes::stop_and_remove_finalizers(world, options, deployment)
+                }
+                None => kubernetes::remove_finalizers(world, options),
             };
             let count = released.await.map_err(Failure::new)?;
             output::line(format_args!("released {count} resources; brokers keep running"))
@@ -107,7 +109,7 @@ pub(crate) fn run(args: &OperatorArgs) -> Result<(), Failure> {
     }
     session::run(async move {
         let stop = Box::pin(async {
-            if let Err(failure) = session::stop_asked().await {
+            if let Err(failure) = session::shutdown_signal().await {
                 tracing::error!("{failure}");
             }
         });
@@ -126,15 +128,15 @@ mod tests {
 
     /// Whoever writes namespaces into the Deployment changes no Role.
     #[test]
-    fn an_operator_of_the_plain_manifest_has_rights_for_its_lease() {
+    fn plain_manifest_grants_access_to_the_operators_lease() {
         let manifest = include_str!("../../../manifests/operator/operator.yaml");
         let list = |key: &str| {
-            let (_, from) = manifest.split_once(key).expect("it is in the manifest");
-            let (list, _) = from.split_once(']').expect("it is a list");
+            let (_, rest) = manifest.split_once(key).expect("it is in the manifest");
+            let (list, _) = rest.split_once(']').expect("it is a list");
             list.split(", ").collect::<Vec<_>>()
         };
-        let some = ["--watch-namespaces", "shop", "--broker-image", "klamm"];
-        let line = ["klamm"].into_iter().chain(list("args: [")).chain(some);
+        let extra_args = ["--watch-namespaces", "shop", "--broker-image", "klamm"];
+        let line = ["klamm"].into_iter().chain(list("args: [")).chain(extra_args);
         let args = Args::try_parse_from(line).expect("it takes what the manifest says");
         let Command::Operator(operator) = args.command else { unreachable!("it is the operator") };
         assert_eq!(list("resourceNames: ["), [operator.lease]);

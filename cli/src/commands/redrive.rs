@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::str::FromStr;
 use std::time::Duration;
 
-use client::admin::{Committed, OffsetAt};
+use client::admin::{CommittedOffset, OffsetSpec};
 use client::{
     Admin, ConsumedRecord, Consumer, ConsumerOptions, Isolation, Producer, ProducerOptions,
     ProducerRecord, TopicPartition,
@@ -77,7 +77,7 @@ pub(crate) fn run(args: &RedriveArgs) -> Result<(), Failure> {
     }
     let Summary { sent, missing, unrelated } = summary;
     let (verb, sent) =
-        (if args.dry_run { "would send" } else { "sent" }, output::counted(sent, "record"));
+        (if args.dry_run { "would send" } else { "sent" }, output::pluralize(sent, "record"));
     output::line(format_args!(
         "{verb} {sent} to {}; skipped {missing} missing and {unrelated} unrelated",
         args.topic
@@ -97,21 +97,25 @@ struct Redrive<'a> {
 impl Redrive<'_> {
     /// Stops at the current end, so records that fail again are left for the next run.
     async fn run(mut self) -> Result<Summary, Failure> {
-        let all = partitions(&self.admin, &self.args.dead_letter_topic, &[]).await?;
+        let dlq_partitions = partitions(&self.admin, &self.args.dead_letter_topic, &[]).await?;
         partitions(&self.admin, &self.args.topic, &[]).await?;
         let mut committed = self.admin.fetch_offsets(&self.group).await?;
-        let starts =
-            self.admin.offsets_or_end(OffsetAt::Earliest, &all, Isolation::Committed).await?;
+        let starts = self
+            .admin
+            .offsets_or_end(OffsetSpec::Earliest, &dlq_partitions, Isolation::Committed)
+            .await?;
         for (partition, &offset) in &starts {
-            let start = Committed { offset, leader_epoch: -1, metadata: String::new() };
+            let start = CommittedOffset { offset, leader_epoch: -1, metadata: String::new() };
             committed.entry(partition.clone()).or_insert(start);
         }
         if !self.args.dry_run {
             // Nothing is sent unless the progress can be stored. Earlier versions stored it with the default retention.
-            self.admin.commit_lasting_offsets(&self.group, &committed).await?;
+            self.admin.commit_non_expiring_offsets(&self.group, &committed).await?;
         }
-        for (partition, end) in
-            self.admin.offsets_or_end(OffsetAt::Latest, &all, Isolation::Committed).await?
+        for (partition, end) in self
+            .admin
+            .offsets_or_end(OffsetSpec::Latest, &dlq_partitions, Isolation::Committed)
+            .await?
         {
             let start =
                 committed.get(&partition).map(|it| it.offset).max(starts.get(&partition).copied());
@@ -156,12 +160,16 @@ impl Redrive<'_> {
             delivery.wait().await?;
         }
         if let Some(offset) = next.filter(|_| !self.args.dry_run) {
-            let committed = Committed { offset, leader_epoch: -1, metadata: String::new() };
+            let committed = CommittedOffset { offset, leader_epoch: -1, metadata: String::new() };
             let offsets = [(partition.clone(), committed)].into();
-            self.admin.commit_lasting_offsets(&self.group, &offsets).await.inspect_err(|_| {
-                let sent = output::counted(self.summary.sent, "record");
-                output::note(format_args!("sent {sent}; the next run repeats the last of them"));
-            })?;
+            self.admin.commit_non_expiring_offsets(&self.group, &offsets).await.inspect_err(
+                |_| {
+                    let sent = output::pluralize(self.summary.sent, "record");
+                    output::note(format_args!(
+                        "sent {sent}; the next run repeats the last of them"
+                    ));
+                },
+            )?;
         }
         result
     }
@@ -220,10 +228,10 @@ impl Redrive<'_> {
         source: &TopicPartition,
         offset: i64,
     ) -> Result<Option<ConsumedRecord>, Failure> {
-        let find = |all: &[ConsumedRecord]| {
-            let index = all
+        let find = |records: &[ConsumedRecord]| {
+            let index = records
                 .binary_search_by_key(&(source.partition, offset), |it| (it.partition, it.offset));
-            index.ok().map(|index| all[index].clone())
+            index.ok().map(|index| records[index].clone())
         };
         let mut consumer = self.consumer(source, offset, Isolation::Uncommitted);
         let clock = &self.admin.cluster().world().clock;
@@ -231,7 +239,7 @@ impl Redrive<'_> {
         // A fetch is empty while the broker loads the record from remote storage.
         while find(&self.originals).is_none()
             && consumer.positions()[source] == offset
-            && consumer.end(source) != Some(offset)
+            && consumer.end_offset(source) != Some(offset)
         {
             if clock.tick() > deadline {
                 return Err(Failure::new(format!("timed out reading offset {offset} of {source}")));

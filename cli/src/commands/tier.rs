@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use clap::Subcommand;
-use client::admin::OffsetAt;
+use client::admin::OffsetSpec;
 use client::{Admin, Isolation, TopicPartition};
 use serde::Serialize;
 
@@ -63,21 +63,24 @@ struct GcArgs {
 #[serde(rename_all = "camelCase")]
 struct Status {
     /// Why the bucket does not do what brokers ask of it, if so.
-    trouble: Option<String>,
-    topics: BTreeMap<String, Share>,
+    #[serde(rename = "trouble")]
+    bucket_error: Option<String>,
+    topics: BTreeMap<String, RecordCounts>,
 }
 
 /// How many records are where.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Share {
+struct RecordCounts {
     partitions: usize,
     /// In the bucket, and on no disk any more.
-    bucket: i64,
+    #[serde(rename = "bucket")]
+    remote_only: i64,
     /// In the bucket, and still on disks.
     both: i64,
     /// On disks alone.
-    disks: i64,
+    #[serde(rename = "disks")]
+    local_only: i64,
 }
 
 /// Runs the subcommand.
@@ -99,8 +102,8 @@ pub(crate) fn run(args: &TierArgs) -> Result<(), Failure> {
     })
 }
 
-async fn verify(admin: &Admin, wanted: &[String]) -> Result<(), Failure> {
-    let partitions = partitions(admin, wanted).await?;
+async fn verify(admin: &Admin, names: &[String]) -> Result<(), Failure> {
+    let partitions = partitions(admin, names).await?;
     let bar = output::progress(partitions.len() as u64, "partitions");
     let (mut segments, mut bytes, mut damaged) = (0, 0, 0);
     for partition in partitions {
@@ -109,9 +112,9 @@ async fn verify(admin: &Admin, wanted: &[String]) -> Result<(), Failure> {
             from = segment.next_offset;
             segments += 1;
             bytes += u64::try_from(segment.bytes).unwrap_or(0);
-            if let Some(why) = segment.damage {
+            if let Some(error) = segment.corruption {
                 damaged += 1;
-                bar.suspend(|| output::line(format_args!("{partition}: {why}")))?;
+                bar.suspend(|| output::line(format_args!("{partition}: {error}")))?;
             }
         }
         bar.inc(1);
@@ -134,20 +137,20 @@ async fn gc(admin: &Admin) -> Result<(), Failure> {
     let bar = output::progress(partitions.len() as u64, "partitions");
     let mut removed = 0;
     for partition in partitions {
-        removed += admin.sweep_partition(&partition).await?;
+        removed += admin.delete_orphans(&partition).await?;
         bar.inc(1);
     }
     bar.finish_and_clear();
-    let deleted = admin.sweep_deleted_topics().await?;
+    let deleted = admin.purge_deleted_topics().await?;
     output::line(format_args!(
         "removed {removed} unreferenced objects and {deleted} objects of deleted topics"
     ))
 }
 
 /// All partitions of these topics, or of all.
-async fn partitions(admin: &Admin, wanted: &[String]) -> Result<BTreeSet<TopicPartition>, Failure> {
-    let mut metadata = admin.topics((!wanted.is_empty()).then_some(wanted)).await?;
-    for name in wanted {
+async fn partitions(admin: &Admin, names: &[String]) -> Result<BTreeSet<TopicPartition>, Failure> {
+    let mut metadata = admin.topics((!names.is_empty()).then_some(names)).await?;
+    for name in names {
         if !metadata.topics.contains_key(name) {
             metadata.topics.insert(name.clone(), super::topic::select::find(admin, name).await?);
         }
@@ -158,44 +161,50 @@ async fn partitions(admin: &Admin, wanted: &[String]) -> Result<BTreeSet<TopicPa
     Ok(partitions.collect())
 }
 
-async fn status(admin: &Admin, wanted: &[String]) -> Result<Status, Failure> {
-    let trouble = admin.bucket_error().await?;
-    let all = partitions(admin, wanted).await?;
-    let found = async |at, of| admin.list_offsets(at, of, Isolation::Uncommitted).await;
-    let copied = found(OffsetAt::LatestTiered, &all).await?;
+async fn status(admin: &Admin, names: &[String]) -> Result<Status, Failure> {
+    let bucket_error = admin.bucket_error().await?;
+    let all = partitions(admin, names).await?;
+    let list_offsets =
+        async |spec, partitions| admin.list_offsets(spec, partitions, Isolation::Uncommitted).await;
+    let remote_end = list_offsets(OffsetSpec::LatestTiered, &all).await?;
     // Those of which nothing was copied yet are not told from those that never will be.
-    let tiered: BTreeSet<TopicPartition> = copied.keys().cloned().collect();
-    let starts = found(OffsetAt::Earliest, &tiered).await?;
-    let local_starts = found(OffsetAt::EarliestLocal, &tiered).await?;
-    let ends = found(OffsetAt::Latest, &tiered).await?;
-    let mut topics: BTreeMap<String, Share> = BTreeMap::new();
+    let tiered: BTreeSet<TopicPartition> = remote_end.keys().cloned().collect();
+    let starts = list_offsets(OffsetSpec::Earliest, &tiered).await?;
+    let local_starts = list_offsets(OffsetSpec::EarliestLocal, &tiered).await?;
+    let ends = list_offsets(OffsetSpec::Latest, &tiered).await?;
+    let mut topics: BTreeMap<String, RecordCounts> = BTreeMap::new();
     for partition in tiered {
-        let offset = |of: &BTreeMap<TopicPartition, client::admin::FoundOffset>| {
-            of.get(&partition).map(|found| found.offset)
+        let offset = |partitions: &BTreeMap<TopicPartition, client::admin::ListedOffset>| {
+            partitions.get(&partition).map(|list_offsets| list_offsets.offset)
         };
-        let (Some(start), Some(local), Some(copied), Some(end)) =
-            (offset(&starts), offset(&local_starts), offset(&copied), offset(&ends))
+        let (Some(start), Some(local_start), Some(remote_end), Some(end)) =
+            (offset(&starts), offset(&local_starts), offset(&remote_end), offset(&ends))
         else {
             continue;
         };
-        topics.entry(partition.topic.clone()).or_default().add(start, local, copied + 1, end);
+        topics.entry(partition.topic.clone()).or_default().add(
+            start,
+            local_start,
+            remote_end + 1,
+            end,
+        );
     }
-    Ok(Status { trouble, topics })
+    Ok(Status { bucket_error, topics })
 }
 
-impl Share {
+impl RecordCounts {
     /// A partition from `start` to `end`, of which disks have all from `local` on, and the bucket all below `copied`.
-    fn add(&mut self, start: i64, local: i64, copied: i64, end: i64) {
+    fn add(&mut self, start: i64, local_start: i64, remote_end: i64, end: i64) {
         self.partitions += 1;
-        self.bucket += (local - start).max(0);
-        self.both += (copied - local.max(start)).max(0);
-        self.disks += (end - copied.max(start)).max(0);
+        self.remote_only += (local_start - start).max(0);
+        self.both += (remote_end - local_start.max(start)).max(0);
+        self.local_only += (end - remote_end.max(start)).max(0);
     }
 }
 
 fn print(status: &Status) -> Result<(), Failure> {
-    match &status.trouble {
-        Some(why) => output::line(format_args!("requests to the bucket are failing: {why}\n"))?,
+    match &status.bucket_error {
+        Some(error) => output::line(format_args!("requests to the bucket are failing: {error}\n"))?,
         None if status.topics.is_empty() => {
             return output::line("no records are in tiered storage");
         }
@@ -203,13 +212,13 @@ fn print(status: &Status) -> Result<(), Failure> {
     }
     let mut table =
         Table::new(&["TOPIC", "PARTITIONS", "BUCKET ONLY", "BUCKET AND LOCAL", "LOCAL ONLY"]);
-    for (name, share) in &status.topics {
+    for (name, counts) in &status.topics {
         table.row([
             name.clone(),
-            share.partitions.to_string(),
-            share.bucket.to_string(),
-            share.both.to_string(),
-            share.disks.to_string(),
+            counts.partitions.to_string(),
+            counts.remote_only.to_string(),
+            counts.both.to_string(),
+            counts.local_only.to_string(),
         ]);
     }
     table.print()
@@ -217,11 +226,11 @@ fn print(status: &Status) -> Result<(), Failure> {
 
 #[cfg(test)]
 mod tests {
-    use super::Share;
+    use super::RecordCounts;
 
     #[test]
     fn each_record_is_counted_once() {
-        for ((start, local, copied, end), (bucket, both, disks)) in [
+        for ((start, local_start, remote_end, end), (remote_only, both, local_only)) in [
             // Nothing has left the disks yet.
             ((0, 0, 60, 100), (0, 60, 40)),
             ((10, 40, 60, 100), (30, 20, 40)),
@@ -230,10 +239,10 @@ mod tests {
             // Records were deleted beyond what was copied.
             ((80, 80, 60, 100), (0, 0, 20)),
         ] {
-            let mut share = Share::default();
-            share.add(start, local, copied, end);
-            assert_eq!(share, Share { partitions: 1, bucket, both, disks });
-            assert_eq!(bucket + both + disks, end - start);
+            let mut counts = RecordCounts::default();
+            counts.add(start, local_start, remote_end, end);
+            assert_eq!(counts, RecordCounts { partitions: 1, remote_only, both, local_only });
+            assert_eq!(remote_only + both + local_only, end - start);
         }
     }
 }

@@ -119,50 +119,51 @@ pub(crate) fn run(command: &TxnCommand) -> Result<(), Failure> {
 }
 
 async fn list(args: &ListArgs) -> Result<(), Failure> {
-    let mut all =
+    let mut transactions =
         session::admin(&args.connect)?.list_transactions(args.producer_id.as_slice()).await?;
-    all.retain(|it| args.state.as_ref().is_none_or(|state| state.eq_ignore_ascii_case(&it.state)));
+    transactions
+        .retain(|it| args.state.as_ref().is_none_or(|state| state.eq_ignore_ascii_case(&it.state)));
     if args.output == Format::Json {
-        return output::json(&all.into_iter().map(Row::from).collect::<Vec<_>>());
+        return output::json(&transactions.into_iter().map(Row::from).collect::<Vec<_>>());
     }
     let mut table = Table::new(&["TRANSACTIONAL ID", "STATE", "PRODUCER", "COORDINATOR"]);
-    for it in all {
+    for it in transactions {
         table.row([it.id, it.state, it.producer_id.to_string(), it.coordinator.to_string()]);
     }
     table.print()
 }
 
 async fn describe(args: &DescribeArgs) -> Result<(), Failure> {
-    let found = session::admin(&args.connect)?.describe_transaction(&args.id).await?;
-    let found = Description {
-        row: found.listing.into(),
-        producer_epoch: found.producer_epoch,
-        timeout_ms: found.timeout_ms,
-        started_at: found.started_ms.map(output::time),
-        partitions: found.partitions.iter().map(ToString::to_string).collect(),
+    let transaction = session::admin(&args.connect)?.describe_transaction(&args.id).await?;
+    let transaction = Description {
+        row: transaction.listing.into(),
+        producer_epoch: transaction.producer_epoch,
+        timeout_ms: transaction.timeout_ms,
+        started_at: transaction.started_ms.map(output::time),
+        partitions: transaction.partitions.iter().map(ToString::to_string).collect(),
     };
     if args.output == Format::Json {
-        return output::json(&found);
+        return output::json(&transaction);
     }
     let mut table = Table::new(&["transactional id:", &printable(&args.id)]);
-    table.row(["state:", &found.row.state]);
-    table.row(["producer id:", &found.row.producer_id.to_string()]);
-    table.row(["producer epoch:", &found.producer_epoch.to_string()]);
-    table.row(["coordinator:", &found.row.coordinator.to_string()]);
-    table.row(["timeout:", &format!("{} ms", found.timeout_ms)]);
-    table.row(["started:", found.started_at.as_deref().unwrap_or("never")]);
-    table.row(["partitions:", &found.partitions.join(" ")]);
+    table.row(["state:", &transaction.row.state]);
+    table.row(["producer id:", &transaction.row.producer_id.to_string()]);
+    table.row(["producer epoch:", &transaction.producer_epoch.to_string()]);
+    table.row(["coordinator:", &transaction.row.coordinator.to_string()]);
+    table.row(["timeout:", &format!("{} ms", transaction.timeout_ms)]);
+    table.row(["started:", transaction.started_at.as_deref().unwrap_or("never")]);
+    table.row(["partitions:", &transaction.partitions.join(" ")]);
     table.print()
 }
 
 async fn abort(admin: &Admin, id: &str) -> Result<(), Failure> {
-    let found = admin.describe_transaction(id).await?;
-    let (name, state) = (printable(id), &found.listing.state);
+    let transaction = admin.describe_transaction(id).await?;
+    let (name, state) = (printable(id), &transaction.listing.state);
     if state != "Ongoing" {
         return Err(Failure::new(format!("{name} has no open transaction: its state is {state}")));
     }
     let options =
-        TransactionOptions { id: id.to_owned(), timeout_ms: found.timeout_ms, is_v2: false };
+        TransactionOptions { id: id.to_owned(), timeout_ms: transaction.timeout_ms, is_v2: false };
     TransactionalProducer::init(admin.cluster().clone(), options).await?;
     output::line(format_args!("fenced the producer of {name} and aborted its uncommitted writes"))
 }
@@ -174,8 +175,8 @@ async fn abort_hanging(
 ) -> Result<(), Failure> {
     let not_open =
         || Failure::new(format!("producer {producer_id} has no open transaction in {partition}"));
-    let all = admin.open_transactions(partition).await?;
-    let open = all.iter().find(|it| it.producer_id == producer_id).ok_or_else(not_open)?;
+    let transactions = admin.open_transactions(partition).await?;
+    let open = transactions.iter().find(|it| it.producer_id == producer_id).ok_or_else(not_open)?;
     if let Some(owner) = admin.owner_of(open).await? {
         let id = shell::operand(&owner.listing.id);
         let problem = "the transaction is not hanging, so it cannot be aborted in one partition";

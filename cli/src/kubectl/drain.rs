@@ -23,7 +23,7 @@ pub(super) struct DrainArgs {
 
 impl DrainArgs {
     /// The same as arguments of `cluster`.
-    pub(super) fn in_full(&self) -> ClusterArgs {
+    pub(super) fn to_cluster_args(&self) -> ClusterArgs {
         let flags = [(self.leadership, "--leadership"), (self.wait, "--wait")];
         let flags =
             flags.into_iter().filter(|(is_set, _)| *is_set).map(|(_, flag)| flag.to_owned());

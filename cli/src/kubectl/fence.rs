@@ -4,8 +4,8 @@
 use operator::cluster::render::FENCE_ANNOTATION;
 use serde_json::Value;
 
-use super::program::{Kubectl, name_of};
 use super::restart::pods_of;
+use super::runner::{Kubectl, name_of};
 use crate::failure::Failure;
 use crate::options::Wait;
 use crate::output;
@@ -28,45 +28,49 @@ pub(super) fn fence(kubectl: &Kubectl, cluster: &Value, args: &FenceArgs) -> Res
     let id = args.broker;
     // A slip of the pen would be noted, and nothing would follow.
     pods_of(cluster, &[id])?;
-    if let Some(other) = noted(cluster).filter(|other| *other != id.to_string()) {
+    if let Some(other) = fenced_broker(cluster).filter(|other| *other != id.to_string()) {
         return Err(Failure::new(format!(
             "broker {other} is already fenced, and only one broker can be fenced at a time"
         ))
         .hint("run `kubectl klamm unfence` first"));
     }
-    note(kubectl, cluster, &format!("{FENCE_ANNOTATION}={id}"))?;
+    annotate(kubectl, cluster, &format!("{FENCE_ANNOTATION}={id}"))?;
     if !args.wait.is_wanted {
         return output::line(format_args!(
             "broker {id} will stop as soon as that is safe, and stay stopped"
         ));
     }
-    until(kubectl, cluster, &id.to_string(), "Fenced", &args.wait)?;
+    wait_for_state(kubectl, cluster, &id.to_string(), "Fenced", &args.wait)?;
     output::line(format_args!("broker {id} is stopped"))
 }
 
 /// Takes the note away, and waits if it is to.
 pub(super) fn unfence(kubectl: &Kubectl, cluster: &Value, wait: &Wait) -> Result<(), Failure> {
-    let Some(id) = noted(cluster) else { return Err(Failure::new("no broker is fenced")) };
-    note(kubectl, cluster, &format!("{FENCE_ANNOTATION}-"))?;
+    let Some(id) = fenced_broker(cluster) else { return Err(Failure::new("no broker is fenced")) };
+    annotate(kubectl, cluster, &format!("{FENCE_ANNOTATION}-"))?;
     if !wait.is_wanted {
         return output::line(format_args!("broker {id} will resume within two minutes"));
     }
-    until(kubectl, cluster, id, "Ready", wait)?;
+    wait_for_state(kubectl, cluster, id, "Ready", wait)?;
     output::line(format_args!("broker {id} is running again"))
 }
 
 /// The broker that is to be kept stopped.
-fn noted(cluster: &Value) -> Option<&str> {
+fn fenced_broker(cluster: &Value) -> Option<&str> {
     cluster["metadata"]["annotations"][FENCE_ANNOTATION].as_str()
 }
 
-pub(super) fn note(kubectl: &Kubectl, cluster: &Value, note: &str) -> Result<(), Failure> {
+pub(super) fn annotate(
+    kubectl: &Kubectl,
+    cluster: &Value,
+    annotation: &str,
+) -> Result<(), Failure> {
     let name = name_of(cluster);
-    kubectl.run(&["annotate", "clusters.klamm.io", &name, "--overwrite", note]).map(drop)
+    kubectl.run(&["annotate", "clusters.klamm.io", &name, "--overwrite", annotation]).map(drop)
 }
 
 /// Waits until a broker is in this state.
-fn until(
+fn wait_for_state(
     kubectl: &Kubectl,
     cluster: &Value,
     id: &str,
@@ -74,13 +78,13 @@ fn until(
     wait: &Wait,
 ) -> Result<(), Failure> {
     let name = name_of(cluster);
-    wait.until_none(1, "brokers", || {
-        let now = kubectl.cluster(Some(&name))?;
-        let mut brokers = now["status"]["brokers"].as_array().into_iter().flatten();
-        let is_so = brokers.any(|it| {
+    wait.until_zero(1, "brokers", || {
+        let current = kubectl.cluster(Some(&name))?;
+        let mut brokers = current["status"]["brokers"].as_array().into_iter().flatten();
+        let is_in_state = brokers.any(|it| {
             it["id"].as_u64().map(|it| it.to_string()).as_deref() == Some(id)
                 && it["state"] == state
         });
-        Ok(u64::from(!is_so))
+        Ok(u64::from(!is_in_state))
     })
 }

@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use super::program::{Kubectl, name_of};
+use super::runner::{Kubectl, name_of};
 use crate::failure::Failure;
 use crate::{output, session};
 
@@ -26,63 +26,63 @@ const FIRST_PORT: i64 = 9092;
 /// The listener's port in each pod.
 const POD_PORT: u16 = 9091;
 /// How long a forward that broke off waits before it is opened again: its pod is being made.
-const AGAIN_AFTER: Duration = Duration::from_secs(1);
+const RECONNECT_DELAY: Duration = Duration::from_secs(1);
 
 /// One broker's way.
-pub(super) struct Way {
+pub(super) struct PortForward {
     stop: Arc<AtomicBool>,
-    keeper: Option<JoinHandle<()>>,
+    supervisor: Option<JoinHandle<()>>,
     address: String,
 }
 
 /// Keeps the ways open until Ctrl-C.
-pub(super) fn until_stopped(kubectl: &Kubectl, cluster: &Value) -> Result<(), Failure> {
-    let ways = open(kubectl, cluster)?;
-    let all = addresses(&ways).join(",");
+pub(super) fn run_until_stopped(kubectl: &Kubectl, cluster: &Value) -> Result<(), Failure> {
+    let forwards = open(kubectl, cluster)?;
+    let bootstrap = addresses(&forwards).join(",");
     output::note(format_args!(
-        "forwarding {all} to the brokers of {}; press Ctrl-C to stop",
+        "forwarding {bootstrap} to the brokers of {}; press Ctrl-C to stop",
         name_of(cluster)
     ));
-    output::line(all)?;
-    session::run(session::stop_asked())
+    output::line(bootstrap)?;
+    session::run(session::shutdown_signal())
 }
 
 /// Keeps the ways open while `work` runs.
-pub(super) fn during(
+pub(super) fn with_forwards(
     kubectl: &Kubectl,
     cluster: &Value,
     work: impl FnOnce() -> Result<(), Failure>,
 ) -> Result<(), Failure> {
-    let ways = open(kubectl, cluster)?;
+    let forwards = open(kubectl, cluster)?;
     let mut brokers = cluster["status"]["brokers"].as_array().into_iter().flatten();
     if brokers.any(|it| it["id"] == 0 && it["state"] != "Ready" && it["state"] != "Leaving") {
-        let all = addresses(&ways).join(",");
+        let bootstrap = addresses(&forwards).join(",");
         output::note(format_args!(
             "broker 0, the default bootstrap server, is not ready; if the command fails, add \
-             --bootstrap {all}"
+             --bootstrap {bootstrap}"
         ));
     }
     let result = work();
-    drop(ways);
+    drop(forwards);
     result
 }
 
 /// Opens a way from some port of this machine to one of a pod, while `work` runs with it.
-pub(super) fn through<T>(
+pub(super) fn with_pod_forward<T>(
     kubectl: &Kubectl,
     pod: &str,
     pod_port: u16,
     work: impl FnOnce(u16) -> Result<T, Failure>,
 ) -> Result<T, Failure> {
     let (target, ports) = (format!("pod/{pod}"), format!(":{pod_port}"));
-    let mut child = kubectl.start(&["port-forward", "--address=127.0.0.1", &target, &ports])?;
-    let told = wait_until_open(&mut child)?;
-    let result = match port_of(&told) {
+    let mut child = kubectl.spawn(&["port-forward", "--address=127.0.0.1", &target, &ports])?;
+    let line = wait_until_open(&mut child)?;
+    let result = match parse_local_port(&line) {
         Some(port) => {
-            pass_over(&mut child);
+            discard_output(&mut child);
             work(port)
         }
-        None => Err(Failure::new(format!("unexpected output from kubectl port-forward: {told}"))),
+        None => Err(Failure::new(format!("unexpected output from kubectl port-forward: {line}"))),
     };
     let _ = child.kill();
     let _ = child.wait();
@@ -90,26 +90,26 @@ pub(super) fn through<T>(
 }
 
 /// The port of this machine in `Forwarding from 127.0.0.1:40123 -> 9644`.
-fn port_of(told: &str) -> Option<u16> {
-    let (from, _) = told.split_once(" -> ")?;
-    from.rsplit_once(':')?.1.parse().ok()
+fn parse_local_port(line: &str) -> Option<u16> {
+    let (local, _) = line.split_once(" -> ")?;
+    local.rsplit_once(':')?.1.parse().ok()
 }
 
 /// Opens a way to each broker. One whose pod does not run gets its own once it does, if another can be reached.
-pub(super) fn open(kubectl: &Kubectl, cluster: &Value) -> Result<Vec<Way>, Failure> {
-    let pods = pods_of(cluster);
+pub(super) fn open(kubectl: &Kubectl, cluster: &Value) -> Result<Vec<PortForward>, Failure> {
+    let pods = broker_pods(cluster);
     if pods.is_empty() {
         return Err(Failure::new(format!("Cluster {} has no brokers yet", name_of(cluster)))
             .hint("follow the progress with `kubectl klamm status`"));
     }
-    let mut ways = Vec::new();
-    let mut closed = Vec::new();
+    let mut forwards = Vec::new();
+    let mut errors = Vec::new();
     for (id, pod) in pods {
-        let (way, opened) = Way::open(kubectl, id, &pod)?;
-        ways.push(way);
-        closed.extend(opened.err());
+        let (forward, opened) = PortForward::open(kubectl, id, &pod)?;
+        forwards.push(forward);
+        errors.extend(opened.err());
     }
-    if closed.len() < ways.len() { Ok(ways) } else { Err(closed.swap_remove(0)) }
+    if errors.len() < forwards.len() { Ok(forwards) } else { Err(errors.swap_remove(0)) }
 }
 
 /// Whether `address` is one of those that [`open`] forwards to a broker of `cluster`.
@@ -117,22 +117,23 @@ pub(super) fn is_forwarded(cluster: &Value, address: &str) -> bool {
     let Ok(("127.0.0.1" | "localhost", port)) = client::cluster::split_address(address) else {
         return false;
     };
-    pods_of(cluster).iter().any(|(id, _)| FIRST_PORT + id == i64::from(port))
+    broker_pods(cluster).iter().any(|(id, _)| FIRST_PORT + id == i64::from(port))
 }
 
 /// Where ways begin on this machine.
-pub(super) fn addresses(ways: &[Way]) -> Vec<String> {
-    ways.iter().map(|way| way.address.clone()).collect()
+pub(super) fn addresses(forwards: &[PortForward]) -> Vec<String> {
+    forwards.iter().map(|forward| forward.address.clone()).collect()
 }
 
 /// The pods of all brokers, by the ids that say at which port. Clients begin at that of broker 0: where there is none, it
 /// leads to one that serves.
-fn pods_of(cluster: &Value) -> Vec<(i64, String)> {
-    let list = |of: &Value| of.as_array().cloned().unwrap_or_default();
+fn broker_pods(cluster: &Value) -> Vec<(i64, String)> {
+    let list = |value: &Value| value.as_array().cloned().unwrap_or_default();
     let (name, pools) = (name_of(cluster), list(&cluster["spec"]["nodePools"]));
     let is_controller = |pod: &str| {
-        let set = pod.rsplit_once('-').map(|(set, _)| set);
-        let pool = set.and_then(|set| set.strip_prefix(&name)?.strip_prefix('-'));
+        let stateful_set = pod.rsplit_once('-').map(|(stateful_set, _)| stateful_set);
+        let pool = stateful_set
+            .and_then(|stateful_set| stateful_set.strip_prefix(&name)?.strip_prefix('-'));
         pools.iter().any(|it| it["roles"] == "Controller" && it["name"].as_str() == pool)
     };
     let pod = |broker: &Value| {
@@ -150,7 +151,7 @@ fn pods_of(cluster: &Value) -> Vec<(i64, String)> {
     pods
 }
 
-impl Way {
+impl PortForward {
     /// The way, and whether it is open already.
     fn open(kubectl: &Kubectl, id: i64, pod: &str) -> Result<(Self, Result<(), Failure>), Failure> {
         let port = u16::try_from(FIRST_PORT + id).map_err(|_| {
@@ -167,26 +168,26 @@ impl Way {
         let target = format!("pod/{pod}");
         let start = {
             let kubectl = kubectl.clone();
-            move || kubectl.start(&["port-forward", "--address=127.0.0.1", &target, &ports])
+            move || kubectl.spawn(&["port-forward", "--address=127.0.0.1", &target, &ports])
         };
         let mut child = start()?;
         let opened = wait_until_open(&mut child).map(drop);
-        pass_over(&mut child);
+        discard_output(&mut child);
         let stop = Arc::new(AtomicBool::new(false));
-        let keeper = std::thread::spawn({
+        let supervisor = std::thread::spawn({
             let stop = stop.clone();
-            move || keep(child, &stop, start)
+            move || supervise(child, &stop, start)
         });
-        Ok((Self { stop, keeper: Some(keeper), address }, opened))
+        Ok((Self { stop, supervisor: Some(supervisor), address }, opened))
     }
 }
 
-impl Drop for Way {
+impl Drop for PortForward {
     fn drop(&mut self) {
         self.stop.store(true, Ordering::Relaxed);
-        if let Some(keeper) = self.keeper.take() {
+        if let Some(supervisor) = self.supervisor.take() {
             // It ends within one look; if it panicked, its child is gone with us all the same.
-            let _ = keeper.join();
+            let _ = supervisor.join();
         }
     }
 }
@@ -201,18 +202,18 @@ fn wait_until_open(child: &mut Child) -> Result<String, Failure> {
     if !line.is_empty() {
         return Ok(line);
     }
-    let mut said = String::new();
+    let mut message = String::new();
     if let Some(stderr) = &mut child.stderr {
-        let _ = stderr.read_to_string(&mut said);
+        let _ = stderr.read_to_string(&mut message);
     }
     let _ = child.wait();
-    Err(Failure::new(said.trim()).hint(
+    Err(Failure::new(message.trim()).hint(
         "check that the pod is running and that you have permission to create pods/portforward",
     ))
 }
 
 /// Reads what it says from now on: a line for each connection, for which it would wait in the end.
-fn pass_over(child: &mut Child) {
+fn discard_output(child: &mut Child) {
     let outputs: [Option<Box<dyn Read + Send>>; 2] = [
         child.stdout.take().map(|it| Box::new(it) as Box<dyn Read + Send>),
         child.stderr.take().map(|it| Box::new(it) as Box<dyn Read + Send>),
@@ -224,25 +225,25 @@ fn pass_over(child: &mut Child) {
 }
 
 /// Opens the way again whenever it breaks off.
-fn keep(mut child: Child, stop: &AtomicBool, start: impl Fn() -> Result<Child, Failure>) {
-    const LOOK_EVERY: Duration = Duration::from_millis(50);
-    let mut broke_off = Duration::ZERO;
+fn supervise(mut child: Child, stop: &AtomicBool, start: impl Fn() -> Result<Child, Failure>) {
+    const POLL_INTERVAL: Duration = Duration::from_millis(50);
+    let mut downtime = Duration::ZERO;
     loop {
         if stop.load(Ordering::Relaxed) {
             let _ = child.kill();
             let _ = child.wait();
             return;
         }
-        std::thread::sleep(LOOK_EVERY);
+        std::thread::sleep(POLL_INTERVAL);
         if let Ok(None) = child.try_wait() {
             continue;
         }
-        broke_off += LOOK_EVERY;
-        if broke_off >= AGAIN_AFTER {
-            broke_off = Duration::ZERO;
-            if let Ok(mut again) = start() {
-                pass_over(&mut again);
-                child = again;
+        downtime += POLL_INTERVAL;
+        if downtime >= RECONNECT_DELAY {
+            downtime = Duration::ZERO;
+            if let Ok(mut restarted) = start() {
+                discard_output(&mut restarted);
+                child = restarted;
             }
         }
     }
@@ -252,12 +253,12 @@ fn keep(mut child: Child, stop: &AtomicBool, start: impl Fn() -> Result<Child, F
 mod tests {
     use serde_json::{Value, json};
 
-    use super::{pods_of, port_of};
+    use super::{broker_pods, parse_local_port};
 
-    fn told(pools: &Value, brokers: &[(i64, &str, &str)]) -> String {
+    fn format_pods(pools: &Value, brokers: &[(i64, &str, &str)]) -> String {
         let broker =
             |(id, pod, state): &(i64, &str, &str)| json!({ "id": id, "pod": pod, "state": state });
-        let pods = pods_of(&json!({
+        let pods = broker_pods(&json!({
             "metadata": { "name": "demo" }, "spec": { "nodePools": pools },
             "status": { "brokers": brokers.iter().map(broker).collect::<Vec<_>>() },
         }));
@@ -265,25 +266,25 @@ mod tests {
     }
 
     #[test]
-    fn clients_begin_at_the_port_of_broker_0_whoever_there_is() {
+    fn port_of_broker_0_is_forwarded_even_without_broker_0() {
         let brokers = [(0, "demo-0", "Ready"), (1, "demo-1", "Ready")];
-        assert_eq!(told(&json!([]), &brokers), "0:demo-0 1:demo-1");
+        assert_eq!(format_pods(&json!([]), &brokers), "0:demo-0 1:demo-1");
         let pools = json!([{ "name": "b", "firstId": 100 }]);
         let brokers = [(100, "demo-b-0", "Starting"), (101, "demo-b-1", "Ready")];
-        assert_eq!(told(&pools, &brokers), "0:demo-b-1 100:demo-b-0 101:demo-b-1");
-        assert_eq!(told(&pools, &[]), "");
+        assert_eq!(format_pods(&pools, &brokers), "0:demo-b-1 100:demo-b-0 101:demo-b-1");
+        assert_eq!(format_pods(&pools, &[]), "");
     }
 
     #[test]
-    fn kubectl_says_which_port_it_opened() {
-        assert_eq!(port_of("Forwarding from 127.0.0.1:40123 -> 9644\n"), Some(40123));
-        assert_eq!(port_of("error: no such pod"), None);
+    fn local_port_is_parsed_from_kubectl_output() {
+        assert_eq!(parse_local_port("Forwarding from 127.0.0.1:40123 -> 9644\n"), Some(40123));
+        assert_eq!(parse_local_port("error: no such pod"), None);
     }
 
     #[test]
-    fn controllers_listen_to_no_client() {
+    fn dedicated_controllers_are_not_forwarded() {
         let pools = json!([{ "name": "votes", "roles": "Controller" }, { "name": "b" }]);
         let brokers = [(0, "demo-votes-0", "Starting"), (100, "demo-b-0", "Ready")];
-        assert_eq!(told(&pools, &brokers), "0:demo-b-0 100:demo-b-0");
+        assert_eq!(format_pods(&pools, &brokers), "0:demo-b-0 100:demo-b-0");
     }
 }

@@ -25,25 +25,25 @@ use crate::failure::Failure;
 use crate::logging::{self, LogFormat};
 use crate::options::Wait;
 
-mod declare;
+mod diagnostics;
 mod drain;
-mod evidence;
 mod fence;
 mod forward;
-mod program;
+mod patch;
 mod recover;
 mod remove;
 mod replace;
 mod report;
 mod restart;
+mod runner;
 mod status;
 mod target;
 mod wait;
 
-use program::Kubectl;
+use runner::Kubectl;
 
 /// How kubectl finds its plugin.
-pub(crate) const NAME: &str = "kubectl-klamm";
+pub(crate) const PLUGIN_NAME: &str = "kubectl-klamm";
 
 /// Manage Klamm clusters, topics and groups on Kubernetes.
 #[derive(Debug, Parser)]
@@ -126,7 +126,7 @@ enum Command {
     /// Rebuild the metadata quorum after most voters have lost their disks
     Recover(recover::RecoverArgs),
     /// Upgrade the brokers to another image
-    Upgrade(declare::UpgradeArgs),
+    Upgrade(patch::UpgradeArgs),
     /// Stop all brokers and keep their volumes
     Hibernate,
     /// Start the brokers of a hibernated Cluster
@@ -145,33 +145,33 @@ pub(crate) fn run() -> Result<(), Failure> {
         )
         .hint("use `kubectl klamm restart`, `fence` or `unfence`"));
     }
-    target::refuse_security(&matches)?;
+    target::reject_security_flags(&matches)?;
     logging::start(LogFormat::Text, "error")?;
     let kubectl = Kubectl::new(args.namespace, args.context, args.kubeconfig);
     let cluster = kubectl.cluster(args.cluster.as_deref())?;
     let forwarded = |command: &dyn Fn() -> Result<(), Failure>| {
         target::check_bootstrap(&matches, &cluster)?;
-        forward::during(&kubectl, &cluster, command)
+        forward::with_forwards(&kubectl, &cluster, command)
     };
     match args.command {
         Command::Status => status::show(&kubectl, &cluster),
         Command::Top(args) => forwarded(&|| top::run(&args)),
-        Command::Doctor(args) => evidence::examine(&kubectl, &cluster, &args),
+        Command::Doctor(args) => diagnostics::run_doctor(&kubectl, &cluster, &args),
         Command::Report(args) => report::run(&kubectl, &cluster, &args),
-        Command::Forward => forward::until_stopped(&kubectl, &cluster),
+        Command::Forward => forward::run_until_stopped(&kubectl, &cluster),
         Command::Produce(args) => forwarded(&|| produce::run(&args)),
         Command::Consume(args) => forwarded(&|| consume::run(&args)),
         Command::Redrive(args) => forwarded(&|| redrive::run(&args)),
         Command::Restart(args) => restart::run(&kubectl, &cluster, &args),
-        Command::Drain(args) => forwarded(&|| cluster::run(&args.in_full())),
+        Command::Drain(args) => forwarded(&|| cluster::run(&args.to_cluster_args())),
         Command::Replace(args) => replace::run(&kubectl, &cluster, &args),
         Command::Remove(args) => remove::run(&kubectl, &cluster, &args),
         Command::Fence(args) => fence::fence(&kubectl, &cluster, &args),
         Command::Unfence(wait) => fence::unfence(&kubectl, &cluster, &wait),
-        Command::Upgrade(args) => declare::upgrade(&kubectl, &cluster, &args),
+        Command::Upgrade(args) => patch::upgrade(&kubectl, &cluster, &args),
         Command::Recover(args) => recover::run(&kubectl, &cluster, &args),
-        Command::Hibernate => declare::hibernate(&kubectl, &cluster, true),
-        Command::Resume => declare::hibernate(&kubectl, &cluster, false),
+        Command::Hibernate => patch::hibernate(&kubectl, &cluster, true),
+        Command::Resume => patch::hibernate(&kubectl, &cluster, false),
         Command::Cluster(args) => forwarded(&|| cluster::run(&args)),
         Command::Topic(args) => forwarded(&|| topic::run(&args)),
         Command::Group(args) => forwarded(&|| group::run(&args)),
@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_is_looked_at_as_without_kubernetes() {
+    fn diagnostic_commands_take_the_same_arguments_as_in_klamm() {
         for line in ["top topics", "doctor -o json", "report --operator-namespace x --to y"] {
             let words = std::iter::once("kubectl-klamm").chain(line.split(' '));
             assert!(Args::try_parse_from(words).is_ok(), "{line}");
@@ -206,7 +206,7 @@ mod tests {
     #[test]
     fn connection_security_flags_are_refused() {
         for flag in ["--profile=prod", "--command-config=a", "--sasl-user=a", "--tls"] {
-            let error = super::target::refuse_security(&Args::command().get_matches_from([
+            let error = super::target::reject_security_flags(&Args::command().get_matches_from([
                 "kubectl-klamm",
                 "acl",
                 "list",
@@ -218,14 +218,14 @@ mod tests {
     }
 
     #[test]
-    fn a_drain_in_short_is_one_of_the_cluster() {
-        let read = |line: &str| Args::try_parse_from(line.split(' ')).expect(line).command;
-        let short = read("kubectl-klamm drain 7 --leadership --wait");
-        let long = read("kubectl-klamm cluster drain 7 --leadership --wait");
+    fn drain_is_shorthand_for_cluster_drain() {
+        let parse = |line: &str| Args::try_parse_from(line.split(' ')).expect(line).command;
+        let short = parse("kubectl-klamm drain 7 --leadership --wait");
+        let long = parse("kubectl-klamm cluster drain 7 --leadership --wait");
         let (Command::Drain(short), Command::Cluster(long)) = (short, long) else {
             panic!("they are what they are called");
         };
-        assert_eq!(format!("{:?}", short.in_full()), format!("{long:?}"));
+        assert_eq!(format!("{:?}", short.to_cluster_args()), format!("{long:?}"));
     }
 
     #[test]

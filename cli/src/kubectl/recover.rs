@@ -3,9 +3,9 @@
 use operator::cluster::render::{FENCE_ANNOTATION, FENCED};
 use serde_json::Value;
 
-use super::fence::note;
-use super::program::{Kubectl, name_of, text};
+use super::fence::annotate;
 use super::restart::pods_of;
+use super::runner::{Kubectl, name_of, text};
 use crate::failure::Failure;
 use crate::options::Wait;
 use crate::output;
@@ -40,7 +40,7 @@ pub(super) fn run(kubectl: &Kubectl, cluster: &Value, args: &RecoverArgs) -> Res
     if !args.wait.is_wanted {
         return output::line("the brokers are rejoining; follow them with `kubectl klamm status`");
     }
-    args.wait.until_none(1, "clusters", || {
+    args.wait.until_zero(1, "clusters", || {
         Ok(u64::from(ready(&kubectl.cluster(Some(&name_of(cluster)))?)["reason"] != "Available"))
     })?;
     output::line("the quorum is recovered; check the partitions with `kubectl klamm doctor`")
@@ -75,8 +75,8 @@ fn restart(
     is_fenced: bool,
 ) -> Result<(), Failure> {
     let change = if is_fenced { format!("={}", args.broker) } else { "-".to_owned() };
-    note(kubectl, cluster, &format!("{FENCE_ANNOTATION}{change}"))?;
-    args.wait.until_none(1, "settings", || {
+    annotate(kubectl, cluster, &format!("{FENCE_ANNOTATION}{change}"))?;
+    args.wait.until_zero(1, "settings", || {
         let files = kubectl.get(&["configmap", &format!("{}-brokers", name_of(cluster))])?;
         let has_fence =
             files.iter().any(|it| text(&it["data"][format!("{pod}.properties")]).contains(FENCED));
@@ -86,9 +86,9 @@ fn restart(
     if !is_fenced {
         return Ok(());
     }
-    args.wait.until_none(1, "pods", || {
-        let found = kubectl.get(&["pod", pod, "--ignore-not-found"])?;
-        Ok(u64::from(!found.iter().any(|it| it["status"]["phase"] == "Running")))
+    args.wait.until_zero(1, "pods", || {
+        let pods = kubectl.get(&["pod", pod, "--ignore-not-found"])?;
+        Ok(u64::from(!pods.iter().any(|it| it["status"]["phase"] == "Running")))
     })
 }
 
@@ -97,14 +97,14 @@ fn recover(kubectl: &Kubectl, pod: &str, args: &RecoverArgs) -> Result<(), Failu
     let mut command = vec!["exec", pod, "-c", "broker", "--", "/usr/bin/klamm"];
     command.extend(["cluster", "recover", "--data-dir", "/data/klamm"]);
     command.extend(args.accept_data_loss.then_some("--accept-data-loss"));
-    let done = kubectl.start(&command)?.wait_with_output().map_err(Failure::new)?;
-    output::line(String::from_utf8_lossy(&done.stdout).trim_end())?;
-    let notes = String::from_utf8_lossy(&done.stderr);
-    notes.lines().filter(|it| it.starts_with("warning: ")).for_each(output::note);
-    if done.status.success() {
+    let finished = kubectl.spawn(&command)?.wait_with_output().map_err(Failure::new)?;
+    output::line(String::from_utf8_lossy(&finished.stdout).trim_end())?;
+    let stderr = String::from_utf8_lossy(&finished.stderr);
+    stderr.lines().filter(|it| it.starts_with("warning: ")).for_each(output::note);
+    if finished.status.success() {
         return Ok(());
     }
-    let line = |prefix| notes.lines().find_map(|it| it.strip_prefix(prefix));
-    Err(Failure::new(line("error: ").unwrap_or(notes.trim()))
+    let line = |prefix| stderr.lines().find_map(|it| it.strip_prefix(prefix));
+    Err(Failure::new(line("error: ").unwrap_or(stderr.trim()))
         .hint(line("hint: ").unwrap_or("see `kubectl klamm status`")))
 }

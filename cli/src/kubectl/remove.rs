@@ -8,7 +8,7 @@ use std::ops::Range;
 use crds::{Cluster, ClusterSpec};
 use serde_json::{Value, json};
 
-use super::program::{Kubectl, name_of};
+use super::runner::{Kubectl, name_of};
 use crate::failure::Failure;
 use crate::output;
 
@@ -23,18 +23,18 @@ pub(super) struct RemoveArgs {
 
 /// Declares it.
 pub(super) fn run(kubectl: &Kubectl, cluster: &Value, args: &RemoveArgs) -> Result<(), Failure> {
-    let unknown =
+    let to_failure =
         |error| Failure::new(format!("this version of klamm cannot parse the Cluster: {error}"));
-    let declared: Cluster = serde_json::from_value(cluster.clone()).map_err(unknown)?;
-    let (path, left) = without(&declared.spec, args.broker)?;
+    let declared: Cluster = serde_json::from_value(cluster.clone()).map_err(to_failure)?;
+    let (path, remaining) = ordinals_without(&declared.spec, args.broker)?;
     let generation = &cluster["metadata"]["generation"];
     let mut patch = vec![
         // Somebody else may have declared something meanwhile.
         json!({ "op": "test", "path": "/metadata/generation", "value": generation }),
-        json!({ "op": "add", "path": format!("{path}/replicas"), "value": left.end - left.start }),
+        json!({ "op": "add", "path": format!("{path}/replicas"), "value": remaining.end - remaining.start }),
     ];
-    if left.start > 0 {
-        let ordinals = json!({ "start": left.start });
+    if remaining.start > 0 {
+        let ordinals = json!({ "start": remaining.start });
         patch.push(json!({ "op": "add", "path": format!("{path}/ordinals"), "value": ordinals }));
     }
     let (name, patch) = (name_of(cluster), Value::from(patch).to_string());
@@ -46,16 +46,16 @@ pub(super) fn run(kubectl: &Kubectl, cluster: &Value, args: &RemoveArgs) -> Resu
 }
 
 /// Where the broker's pool is declared, and the ordinals that it has without this one.
-fn without(spec: &ClusterSpec, id: i32) -> Result<(String, Range<i32>), Failure> {
+fn ordinals_without(spec: &ClusterSpec, id: i32) -> Result<(String, Range<i32>), Failure> {
     let pools: Vec<(String, i32, Range<i32>)> = match spec.node_pools.as_slice() {
         [] => vec![("/spec".to_owned(), 0, spec.pods())],
         pools => (0..)
             .zip(pools)
-            .map(|(at, pool)| (format!("/spec/nodePools/{at}"), pool.first_id, pool.pods()))
+            .map(|(index, pool)| (format!("/spec/nodePools/{index}"), pool.first_id, pool.pods()))
             .collect(),
     };
-    let found = pools.into_iter().find(|(_, first_id, pods)| pods.contains(&(id - first_id)));
-    let Some((path, first_id, pods)) = found else {
+    let pool = pools.into_iter().find(|(_, first_id, pods)| pods.contains(&(id - first_id)));
+    let Some((path, first_id, pods)) = pool else {
         return Err(Failure::new(format!("no broker {id} is declared"))
             .hint("list the brokers with `kubectl klamm status`"));
     };
@@ -69,10 +69,10 @@ fn without(spec: &ClusterSpec, id: i32) -> Result<(String, Range<i32>), Failure>
     } else if id == first {
         Ok((path, pods.start + 1..pods.end))
     } else {
-        let told = format!(
+        let message = format!(
             "broker {id} is in the middle of its pool: only {first} and {last} can be removed"
         );
-        Err(Failure::new(told).hint(format!(
+        Err(Failure::new(message).hint(format!(
             "`kubectl klamm replace {id}` gives it an empty disk; to remove it permanently, add a \
              new pool and remove this one"
         )))
@@ -84,39 +84,39 @@ mod tests {
     use crds::ClusterSpec;
     use serde_json::{Value, json};
 
-    use super::without;
+    use super::ordinals_without;
 
     /// Path and ordinals that are left, or why not.
-    fn told(more: Value, id: i32) -> String {
+    fn outcome(extra: Value, id: i32) -> String {
         let mut spec = json!({ "storage": { "size": "1Gi" } });
-        if let (Some(spec), Value::Object(more)) = (spec.as_object_mut(), more) {
-            spec.extend(more);
+        if let (Some(spec), Value::Object(extra)) = (spec.as_object_mut(), extra) {
+            spec.extend(extra);
         }
         let spec: ClusterSpec = serde_json::from_value(spec).expect("a spec");
-        match without(&spec, id) {
-            Ok((path, left)) => format!("{path} {left:?}"),
+        match ordinals_without(&spec, id) {
+            Ok((path, remaining)) => format!("{path} {remaining:?}"),
             Err(failure) => failure.to_string(),
         }
     }
 
     #[test]
-    fn the_first_and_the_last_can_go() {
-        assert_eq!(told(json!({ "replicas": 4 }), 3), "/spec 0..3");
-        assert_eq!(told(json!({ "replicas": 4 }), 0), "/spec 1..4");
-        assert_eq!(told(json!({ "ordinals": { "start": 2 } }), 2), "/spec 3..5");
+    fn first_or_last_broker_can_be_removed() {
+        assert_eq!(outcome(json!({ "replicas": 4 }), 3), "/spec 0..3");
+        assert_eq!(outcome(json!({ "replicas": 4 }), 0), "/spec 1..4");
+        assert_eq!(outcome(json!({ "ordinals": { "start": 2 } }), 2), "/spec 3..5");
         let pools = json!({ "nodePools": [
             { "name": "a", "replicas": 3, "firstId": 0 },
             { "name": "b", "replicas": 2, "firstId": 100, "ordinals": { "start": 1 } },
         ]});
-        assert_eq!(told(pools, 101), "/spec/nodePools/1 2..3");
+        assert_eq!(outcome(pools, 101), "/spec/nodePools/1 2..3");
     }
 
     #[test]
-    fn whoever_cannot_go_is_told_what_to_do_instead() {
-        for (id, why) in [(1, "only 0 and 2 can be removed"), (3, "no broker 3 is declared")] {
-            let told = told(json!({ "replicas": 3 }), id);
-            assert!(told.contains(why) && told.contains("\nhint: "), "{told}");
+    fn other_brokers_are_rejected_with_a_hint() {
+        for (id, expected) in [(1, "only 0 and 2 can be removed"), (3, "no broker 3 is declared")] {
+            let actual = outcome(json!({ "replicas": 3 }), id);
+            assert!(actual.contains(expected) && actual.contains("\nhint: "), "{actual}");
         }
-        assert!(told(json!({ "replicas": 1 }), 0).contains("the only one"));
+        assert!(outcome(json!({ "replicas": 1 }), 0).contains("the only one"));
     }
 }

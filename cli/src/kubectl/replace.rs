@@ -7,18 +7,18 @@
 
 use std::time::Duration;
 
-use client::admin::{BrokerStanding, HarmKind, RestartVerdict};
+use client::admin::{BrokerDetails, ImpactKind, RestartCheckResult};
 use serde_json::Value;
 
 use super::forward;
-use super::program::Kubectl;
 use super::restart::pods_of;
+use super::runner::Kubectl;
 use crate::failure::Failure;
 use crate::options::{Connect, Wait};
 use crate::{output, session};
 
 /// How long nobody else is taken away, until the broker itself asks for it.
-const LEASE: Duration = Duration::from_secs(180);
+const LEASE_TTL: Duration = Duration::from_secs(180);
 
 /// Replace a broker's volume with an empty one and copy its data from other replicas.
 #[derive(Debug, clap::Args)]
@@ -44,15 +44,15 @@ pub(super) fn run(kubectl: &Kubectl, cluster: &Value, args: &ReplaceArgs) -> Res
     // What is deleted later is what is there now, and nothing that came in its place.
     let mut objects = Vec::new();
     for (plural, name) in [("persistentvolumeclaims", &claim), ("pods", &pod)] {
-        let found = kubectl.get(&[plural, name, "--ignore-not-found"])?;
-        objects.extend(found.into_iter().map(|object| (plural, object)));
+        let current = kubectl.get(&[plural, name, "--ignore-not-found"])?;
+        objects.extend(current.into_iter().map(|object| (plural, object)));
     }
-    let ways = forward::open(kubectl, cluster)?;
+    let forwards = forward::open(kubectl, cluster)?;
     // The broker with this disk may be the very one that does not answer.
-    let connect = Connect::to(forward::addresses(&ways));
-    let before = session::run(check(&connect, args))?;
+    let connect = Connect::plaintext(forward::addresses(&forwards));
+    let before = session::run(check_replaceable(&connect, args))?;
     if before.is_some() {
-        session::run(take_lease(&connect, id))?;
+        session::run(acquire_lease(&connect, id))?;
     }
     for (plural, object) in &objects {
         kubectl.delete(plural, object)?;
@@ -65,47 +65,54 @@ pub(super) fn run(kubectl: &Kubectl, cluster: &Value, args: &ReplaceArgs) -> Res
     }
     let (epoch, replicas, was_voter) =
         before.map_or((-1, 0, false), |it| (it.epoch, it.replicas, it.is_voter));
-    let is_back =
-        |it: &BrokerStanding| it.epoch != epoch && !it.is_fenced && (it.is_voter || !was_voter);
+    let has_rejoined =
+        |it: &BrokerDetails| it.epoch != epoch && !it.is_fenced && (it.is_voter || !was_voter);
     let count = u64::try_from(replicas).unwrap_or(0).max(1);
-    args.wait.until_none(count, "replicas", || {
+    args.wait.until_zero(count, "replicas", || {
         // While it comes and goes nobody may answer for a moment.
-        let found = session::run(standing(&connect, id)).unwrap_or_default();
-        Ok(found.filter(is_back).map_or(count, |it| {
-            let behind = it.behind.unwrap_or(it.replicas - it.in_sync);
-            u64::try_from(behind).unwrap_or(0)
+        let current = session::run(describe_broker(&connect, id)).unwrap_or_default();
+        Ok(current.filter(has_rejoined).map_or(count, |it| {
+            let lagging = it.lagging.unwrap_or(it.replicas - it.in_sync);
+            u64::try_from(lagging).unwrap_or(0)
         }))
     })?;
     output::line(format_args!("broker {id} is in sync on its new disk"))
 }
 
 /// How the broker stands; refused if something would be lost with its disk.
-async fn check(connect: &Connect, args: &ReplaceArgs) -> Result<Option<BrokerStanding>, Failure> {
-    let found = standing(connect, args.broker).await?;
+async fn check_replaceable(
+    connect: &Connect,
+    args: &ReplaceArgs,
+) -> Result<Option<BrokerDetails>, Failure> {
+    let details = describe_broker(connect, args.broker).await?;
     // Who never registered has nothing that anybody counts on.
-    if found.is_some() {
-        let verdict = session::admin(connect)?.restart_check(&[args.broker]).await?;
-        may_lose_disk(args.broker, args.accept_data_loss, &verdict)?;
+    if details.is_some() {
+        let restart_check = session::admin(connect)?.restart_check(&[args.broker]).await?;
+        check_disk_loss(args.broker, args.accept_data_loss, &restart_check)?;
     }
-    Ok(found)
+    Ok(details)
 }
 
 /// Refuses what a restart would not take, since that keeps the disk.
-fn may_lose_disk(id: i32, is_accepted: bool, verdict: &RestartVerdict) -> Result<(), Failure> {
-    if verdict.harms.iter().any(|harm| harm.kind == HarmKind::Quorum) {
-        let told =
+fn check_disk_loss(
+    id: i32,
+    accept_data_loss: bool,
+    restart_check: &RestartCheckResult,
+) -> Result<(), Failure> {
+    if restart_check.impacts.iter().any(|impact| impact.kind == ImpactKind::Quorum) {
+        let message =
             format!("the metadata quorum would lose its majority without the disk of broker {id}");
-        return Err(Failure::new(told).hint(
+        return Err(Failure::new(message).hint(
             "wait until all brokers are up; a cluster with fewer than three brokers has a single \
              voter, whose disk cannot be replaced",
         ));
     }
-    let lost = verdict.harms.iter().filter(|harm| harm.kind == HarmKind::DataLoss);
-    let lost: Vec<_> = lost.flat_map(|harm| &harm.partitions).collect();
+    let lost = restart_check.impacts.iter().filter(|impact| impact.kind == ImpactKind::DataLoss);
+    let lost: Vec<_> = lost.flat_map(|impact| &impact.partitions).collect();
     match lost.first() {
-        Some(first) if !is_accepted => {
-            let (count, what) = (lost.len(), "partitions with no other complete replica");
-            Err(Failure::new(format!("broker {id} has {count} {what}, such as {first}")).hint(format!(
+        Some(first) if !accept_data_loss => {
+            let (count, subject) = (lost.len(), "partitions with no other complete replica");
+            Err(Failure::new(format!("broker {id} has {count} {subject}, such as {first}")).hint(format!(
                 "wait until the other replicas are in sync, or move the data with `kubectl klamm \
                  drain {id} --wait`; if the disk has failed, --accept-data-loss discards its data"
             )))
@@ -114,14 +121,15 @@ fn may_lose_disk(id: i32, is_accepted: bool, verdict: &RestartVerdict) -> Result
     }
 }
 
-async fn standing(connect: &Connect, id: i32) -> Result<Option<BrokerStanding>, Failure> {
+async fn describe_broker(connect: &Connect, id: i32) -> Result<Option<BrokerDetails>, Failure> {
     let brokers = session::admin(connect)?.describe_brokers().await?;
     Ok(brokers.into_iter().find(|broker| broker.id == id))
 }
 
-async fn take_lease(connect: &Connect, id: i32) -> Result<(), Failure> {
-    let taken = session::admin(connect)?.acquire_lease(id, &format!("broker-{id}"), LEASE).await;
-    taken.map(drop).map_err(|error| {
+async fn acquire_lease(connect: &Connect, id: i32) -> Result<(), Failure> {
+    let result =
+        session::admin(connect)?.acquire_lease(id, &format!("broker-{id}"), LEASE_TTL).await;
+    result.map(drop).map_err(|error| {
         Failure::from(error).or_hint("nothing was changed; try again once all brokers are in sync")
     })
 }
@@ -129,21 +137,22 @@ async fn take_lease(connect: &Connect, id: i32) -> Result<(), Failure> {
 #[cfg(test)]
 mod tests {
     use client::TopicPartition;
-    use client::admin::{HarmFacts, HarmKind, RestartVerdict};
+    use client::admin::{ImpactKind, RestartCheckResult, RestartImpact};
 
-    use super::may_lose_disk;
+    use super::check_disk_loss;
 
     /// Brokers accept each of these for a restart: it happens whenever such a broker is away.
     #[test]
-    fn what_a_restart_may_take_a_lost_disk_may_not() {
-        let refused = |kind: HarmKind, is_accepted: bool| {
+    fn disk_replacement_rejects_impacts_that_a_restart_accepts() {
+        let is_rejected = |kind: ImpactKind, accept_data_loss: bool| {
             let partitions = vec![TopicPartition::new("orders", 0)];
-            let harms = vec![HarmFacts { kind, is_accepted: true, partitions }];
-            may_lose_disk(1, is_accepted, &RestartVerdict { is_ok: true, harms }).is_err()
+            let impacts = vec![RestartImpact { kind, is_accepted: true, partitions }];
+            check_disk_loss(1, accept_data_loss, &RestartCheckResult { is_ok: true, impacts })
+                .is_err()
         };
-        assert!(refused(HarmKind::DataLoss, false));
-        assert!(!refused(HarmKind::DataLoss, true));
-        assert!(refused(HarmKind::Quorum, true), "nothing would be left of the cluster");
-        assert!(!refused(HarmKind::UnderMinIsr, false), "that comes back");
+        assert!(is_rejected(ImpactKind::DataLoss, false));
+        assert!(!is_rejected(ImpactKind::DataLoss, true));
+        assert!(is_rejected(ImpactKind::Quorum, true), "nothing would be left of the cluster");
+        assert!(!is_rejected(ImpactKind::UnderMinIsr, false), "that comes back");
     }
 }

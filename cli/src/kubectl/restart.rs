@@ -3,13 +3,13 @@
 
 use serde_json::Value;
 
-use super::program::{Kubectl, name_of};
+use super::runner::{Kubectl, name_of};
 use crate::failure::Failure;
 use crate::options::Wait;
 use crate::output;
 
 /// What the operator looks for on a pod.
-const MARK: &str = "klamm.io/restart=asked";
+const RESTART_ANNOTATION: &str = "klamm.io/restart=asked";
 
 /// Restart brokers safely, one at a time.
 #[derive(Debug, clap::Args)]
@@ -28,56 +28,56 @@ pub(super) struct RestartArgs {
 /// Asks for it, and waits if it is to.
 pub(super) fn run(kubectl: &Kubectl, cluster: &Value, args: &RestartArgs) -> Result<(), Failure> {
     let pods = pods_of(cluster, &args.brokers)?;
-    let before = uids(kubectl, &pods)?;
+    let before = pod_states(kubectl, &pods)?;
     let mut annotate = vec!["annotate", "pod", "--overwrite"];
     annotate.extend(pods.iter().map(String::as_str));
-    annotate.push(MARK);
+    annotate.push(RESTART_ANNOTATION);
     kubectl.run(&annotate)?;
     if !args.wait.is_wanted {
         return output::line(format_args!("{} will be restarted", pods.join(", ")));
     }
     let is_new =
         |(uid, is_ready): &(String, bool)| *is_ready && !before.iter().any(|it| it.0 == *uid);
-    args.wait.until_none(pods.len() as u64, "brokers", || {
-        let done = uids(kubectl, &pods)?.iter().filter(|pod| is_new(pod)).count();
-        Ok((pods.len() - done) as u64)
+    args.wait.until_zero(pods.len() as u64, "brokers", || {
+        let restarted = pod_states(kubectl, &pods)?.iter().filter(|pod| is_new(pod)).count();
+        Ok((pods.len() - restarted) as u64)
     })?;
     output::line(format_args!("restarted {}", pods.join(", ")))
 }
 
 /// The pods of these brokers; of all if there are none.
-pub(super) fn pods_of(cluster: &Value, wanted: &[i64]) -> Result<Vec<String>, Failure> {
+pub(super) fn pods_of(cluster: &Value, ids: &[i64]) -> Result<Vec<String>, Failure> {
     let brokers = cluster["status"]["brokers"].as_array().cloned().unwrap_or_default();
     let pod = |id: i64| {
-        let found = brokers.iter().find(|it| it["id"] == id)?;
-        found["pod"].as_str().map(str::to_owned)
+        let item = brokers.iter().find(|it| it["id"] == id)?;
+        item["pod"].as_str().map(str::to_owned)
     };
-    let all: Vec<i64> = brokers.iter().filter_map(|it| it["id"].as_i64()).collect();
-    let wanted = if wanted.is_empty() { &all } else { wanted };
-    if wanted.is_empty() {
+    let all_ids: Vec<i64> = brokers.iter().filter_map(|it| it["id"].as_i64()).collect();
+    let ids = if ids.is_empty() { &all_ids } else { ids };
+    if ids.is_empty() {
         return Err(Failure::new(format!("Cluster {} has no brokers yet", name_of(cluster))));
     }
-    let known = || {
+    let hint = || {
         format!(
             "the broker ids are {}",
-            all.iter().map(i64::to_string).collect::<Vec<_>>().join(", ")
+            all_ids.iter().map(i64::to_string).collect::<Vec<_>>().join(", ")
         )
     };
-    let named = |id: &i64| {
-        pod(*id).ok_or_else(|| Failure::new(format!("there is no broker {id}")).hint(known()))
+    let require_pod = |id: &i64| {
+        pod(*id).ok_or_else(|| Failure::new(format!("there is no broker {id}")).hint(hint()))
     };
-    wanted.iter().map(named).collect()
+    ids.iter().map(require_pod).collect()
 }
 
 /// Which pods of these names are there, and whether each is ready.
-fn uids(kubectl: &Kubectl, pods: &[String]) -> Result<Vec<(String, bool)>, Failure> {
+fn pod_states(kubectl: &Kubectl, pods: &[String]) -> Result<Vec<(String, bool)>, Failure> {
     let mut get = vec!["pods", "--ignore-not-found"];
     get.extend(pods.iter().map(String::as_str));
     let is_ready = |pod: &Value| {
         let mut conditions = pod["status"]["conditions"].as_array().into_iter().flatten();
         conditions.any(|it| it["type"] == "Ready" && it["status"] == "True")
     };
-    let found = kubectl.get(&get)?;
+    let objects = kubectl.get(&get)?;
     let uid = |pod: &Value| Some((pod["metadata"]["uid"].as_str()?.to_owned(), is_ready(pod)));
-    Ok(found.iter().filter_map(uid).collect())
+    Ok(objects.iter().filter_map(uid).collect())
 }

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::program::{Kubectl, name_of, text};
+use super::runner::{Kubectl, name_of, text};
 use crate::failure::Failure;
 use crate::output::{self, Table};
 
@@ -10,15 +10,15 @@ use crate::output::{self, Table};
 pub(super) fn show(kubectl: &Kubectl, cluster: &Value) -> Result<(), Failure> {
     let name = name_of(cluster);
     let status = &cluster["status"];
-    let (reason, message) = ready(cluster);
+    let (reason, message) = ready_columns(cluster);
     output::line(format_args!("Cluster {name}: {reason}"))?;
     if !message.is_empty() {
         output::line(format_args!("  {message}"))?;
     }
     for condition in status["conditions"].as_array().into_iter().flatten() {
         if !["Ready", "Reconciling", "Stalled"].contains(&text(&condition["type"])) {
-            let said = text(&condition["message"]);
-            output::line(format_args!("  {}: {said}", text(&condition["type"])))?;
+            let message = text(&condition["message"]);
+            output::line(format_args!("  {}: {message}", text(&condition["type"])))?;
         }
     }
     for listener in status["listeners"].as_array().into_iter().flatten() {
@@ -34,23 +34,23 @@ pub(super) fn show(kubectl: &Kubectl, cluster: &Value) -> Result<(), Failure> {
         ]);
     }
     brokers.print()?;
-    for (kind, head) in [
+    for (kind, heading) in [
         ("topics.klamm.io", "TOPIC"),
         ("consumergroups.klamm.io", "GROUP"),
         ("users.klamm.io", "USER"),
         ("schemas.klamm.io", "SCHEMA"),
     ] {
-        let (all, lack) = kubectl.naming(cluster, kind)?;
-        let mut table = Table::new(&[head, "READY", "MESSAGE"]);
-        for resource in &all {
-            let (reason, message) = ready(resource);
+        let (resources, partial_failure) = kubectl.resources_of(cluster, kind)?;
+        let mut table = Table::new(&[heading, "READY", "MESSAGE"]);
+        for resource in &resources {
+            let (reason, message) = ready_columns(resource);
             let name = match &resource["metadata"]["namespace"] {
-                its if *its == cluster["metadata"]["namespace"] => name_of(resource),
+                namespace if *namespace == cluster["metadata"]["namespace"] => name_of(resource),
                 other => format!("{}/{}", text(other), name_of(resource)),
             };
             table.row([name, reason, message]);
         }
-        if let Some(failure) = lack {
+        if let Some(failure) = partial_failure {
             table.row(["(other namespaces)", "unknown", failure.message()].map(str::to_owned));
         }
         if !table.is_empty() {
@@ -62,7 +62,7 @@ pub(super) fn show(kubectl: &Kubectl, cluster: &Value) -> Result<(), Failure> {
 }
 
 /// The reason and the message of `Ready`.
-fn ready(resource: &Value) -> (String, String) {
+fn ready_columns(resource: &Value) -> (String, String) {
     let conditions = resource["status"]["conditions"].as_array();
     let get = |type_: &str| conditions.into_iter().flatten().find(|it| it["type"] == type_);
     let ready = get("Ready");

@@ -5,7 +5,7 @@ use clap::{ArgMatches, Args, Command};
 use serde_json::Value;
 
 use super::forward;
-use super::program::{name_of, text};
+use super::runner::{name_of, text};
 use crate::failure::Failure;
 use crate::options::Connect;
 use crate::security::{self, SecurityArgs};
@@ -37,22 +37,22 @@ pub(super) fn check_bootstrap(matches: &ArgMatches, cluster: &Value) -> Result<(
     if others.is_empty() || matches.value_source(BOOTSTRAP) != Some(ValueSource::CommandLine) {
         return Ok(());
     }
-    let connect = Connect::to(others);
-    let found = session::run(async { Ok(session::admin(&connect)?.topics(Some(&[])).await?) })?;
-    let (found, expected) =
-        (found.cluster_id.unwrap_or_default(), text(&cluster["status"]["clusterId"]));
-    if found == expected {
+    let connect = Connect::plaintext(others);
+    let actual = session::run(async { Ok(session::admin(&connect)?.topics(Some(&[])).await?) })?;
+    let (actual, expected) =
+        (actual.cluster_id.unwrap_or_default(), text(&cluster["status"]["clusterId"]));
+    if actual == expected {
         return Ok(());
     }
     let name = name_of(cluster);
     Err(Failure::usage(format!(
-        "--bootstrap leads to cluster id {found:?}, but Cluster {name} has id {expected:?}"
+        "--bootstrap leads to cluster id {actual:?}, but Cluster {name} has id {expected:?}"
     ))
     .hint("omit --bootstrap, or use `klamm` to work on that cluster"))
 }
 
 /// Refuses TLS, SASL and profile flags, which could lead to a different cluster.
-pub(super) fn refuse_security(matches: &ArgMatches) -> Result<(), Failure> {
+pub(super) fn reject_security_flags(matches: &ArgMatches) -> Result<(), Failure> {
     let flags = SecurityArgs::augment_args(Command::new(""));
     // A parent's matches also list the global arguments of its subcommand, but cannot be asked about them.
     let mut given = matches
@@ -67,5 +67,5 @@ pub(super) fn refuse_security(matches: &ArgMatches) -> Result<(), Failure> {
         ))
         .hint("use `klamm` to connect to a listener"));
     }
-    matches.subcommand().map_or(Ok(()), |(_, subcommand)| refuse_security(subcommand))
+    matches.subcommand().map_or(Ok(()), |(_, subcommand)| reject_security_flags(subcommand))
 }

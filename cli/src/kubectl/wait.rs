@@ -12,35 +12,35 @@ use crate::options::Wait;
 use crate::output;
 
 /// Between two looks at what is left.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Wait {
     /// Looks now and then how many of `count` are left, until none is.
-    pub(super) fn until_none(
+    pub(super) fn until_zero(
         &self,
         count: u64,
-        of_what: &str,
-        mut left: impl FnMut() -> Result<u64, Failure>,
+        unit: &str,
+        mut remaining: impl FnMut() -> Result<u64, Failure>,
     ) -> Result<(), Failure> {
-        let bar = output::progress(count, of_what);
-        let begun = Instant::now();
+        let bar = output::progress(count, unit);
+        let started = Instant::now();
         loop {
-            let left = left()?;
-            bar.set_position(count.saturating_sub(left));
-            if left == 0 {
+            let remaining = remaining()?;
+            bar.set_position(count.saturating_sub(remaining));
+            if remaining == 0 {
                 bar.finish_and_clear();
                 return Ok(());
             }
-            if begun.elapsed() > self.within {
+            if started.elapsed() > self.within {
                 bar.finish_and_clear();
-                let told = format!(
-                    "{left} {of_what} remaining when the wait timed out after {:?}",
+                let message = format!(
+                    "{remaining} {unit} remaining when the wait timed out after {:?}",
                     self.within
                 );
                 let hint = "`kubectl klamm status` shows what is blocking progress";
-                return Err(Failure::new(told).hint(hint));
+                return Err(Failure::new(message).hint(hint));
             }
-            std::thread::sleep(LOOK_EVERY);
+            std::thread::sleep(POLL_INTERVAL);
         }
     }
 }

@@ -15,23 +15,28 @@ pub(crate) const PROFILE_SUFFIX: &str = ".properties";
 pub(super) fn read(path: &Path) -> Result<Properties, Failure> {
     let text = user_file::properties(path).map_err(Failure::new)?;
     // The parser's message may quote the line, and with it a secret.
-    let all = config::properties::parse(&text).map_err(|error| {
-        let place =
-            if let ConfigError::Syntax { place, .. } = error { place } else { "syntax".into() };
-        Failure::new(format!("{}: {place}: invalid property", path.display()))
+    let parsed = config::properties::parse(&text).map_err(|error| {
+        let location = if let ConfigError::Syntax { location, .. } = error {
+            location
+        } else {
+            "syntax".into()
+        };
+        Failure::new(format!("{}: {location}: invalid property", path.display()))
             .hint("write key=value, and double each backslash")
     })?;
-    if all.is_empty() {
+    if parsed.is_empty() {
         output::warning(format_args!("{} has no settings", path.display()));
     }
     let (mut properties, mut ignored) = (Properties::new(), Vec::new());
-    for (key, mut value) in all {
+    for (key, mut value) in parsed {
         let key = match key.as_str() {
             "metadata.broker.list" => BOOTSTRAP,
             "sasl.mechanisms" => MECHANISM,
             key => key,
         };
-        if !ClientSecurity::reads(key) && ![BOOTSTRAP, CLIENT_ID, PASSWORD_FILE].contains(&key) {
+        if !ClientSecurity::is_known_property(key)
+            && ![BOOTSTRAP, CLIENT_ID, PASSWORD_FILE].contains(&key)
+        {
             // A stray line may be part of a secret.
             let is_name = !value.is_empty()
                 && key.bytes().all(|it| it == b'.' || it.is_ascii_lowercase())
@@ -41,8 +46,8 @@ pub(super) fn read(path: &Path) -> Result<Properties, Failure> {
         }
         if key.ends_with(".location") && !value.is_empty() {
             let given = Path::new(value.trim());
-            let beside = path.with_file_name("").join(given);
-            value = absolute(if beside.exists() { &beside } else { given })?;
+            let sibling = path.with_file_name("").join(given);
+            value = absolute(if sibling.exists() { &sibling } else { given })?;
         }
         properties.insert(key.to_owned(), value);
     }

@@ -66,7 +66,7 @@ pub(crate) struct SecurityArgs {
 
 impl SecurityArgs {
     /// Whether a profile or a properties file is given. An empty profile name means that none is wanted.
-    pub(crate) fn names_settings(&self) -> bool {
+    pub(crate) fn has_profile_or_file(&self) -> bool {
         self.profile.is_some() || self.command_config.is_some()
     }
 
@@ -171,7 +171,7 @@ fn absolute(path: &Path) -> Result<String, Failure> {
 
 /// Reads the files that `properties` name, and gets the password if they have none.
 pub(crate) fn load(properties: Properties, world: &World) -> Result<ClientSecurity, Failure> {
-    load_with(properties, world, password::of_login)
+    load_with(properties, world, password::for_login)
 }
 
 /// Checks that `properties` can be saved and loaded later. Asks for no password.
@@ -189,7 +189,7 @@ pub(crate) fn check(properties: Properties, world: &World) -> Result<(), Failure
 fn load_with(
     mut properties: Properties,
     world: &World,
-    ask: fn(&str) -> Result<String, Failure>,
+    get_password: fn(&str) -> Result<String, Failure>,
 ) -> Result<ClientSecurity, Failure> {
     // `auth` reads regular files only.
     for prefix in ["ssl.ca", "ssl.certificate", "ssl.key"] {
@@ -205,7 +205,7 @@ fn load_with(
     let has_password = properties.contains_key(PASSWORD) || properties.contains_key(JAAS);
     let password = match (properties.get(PASSWORD_FILE), properties.get(USER)) {
         (Some(path), _) => Some(password::read(Path::new(path))?),
-        (None, Some(user)) if !has_password => Some(ask(user)?),
+        (None, Some(user)) if !has_password => Some(get_password(user)?),
         _ => None,
     };
     replace(&mut properties, &[], PASSWORD, password);

@@ -26,7 +26,7 @@ pub(crate) fn read(path: &Path) -> Result<String, Failure> {
 }
 
 /// The password to log in with, if no file has it.
-pub(super) fn of_login(user: &str) -> Result<String, Failure> {
+pub(super) fn for_login(user: &str) -> Result<String, Failure> {
     if let Some(password) = std::env::var_os("KLAMM_SASL_PASSWORD").filter(|it| !it.is_empty()) {
         return password
             .into_string()
@@ -36,29 +36,28 @@ pub(super) fn of_login(user: &str) -> Result<String, Failure> {
 }
 
 /// Asks on the terminal without echo. `hint` names the alternatives for scripts.
-pub(crate) fn prompt(question: &str, hint: &str) -> Result<String, Failure> {
+pub(crate) fn prompt(label: &str, hint: &str) -> Result<String, Failure> {
     let missing = || Failure::usage("a password is required").hint(hint);
     if !io::stderr().is_terminal() || terminal::enable_raw_mode().is_err() {
         return Err(missing());
     }
-    let typed =
-        write!(io::stderr(), "{}: ", output::printable(question)).and_then(|()| read_keys());
+    let input = write!(io::stderr(), "{}: ", output::printable(label)).and_then(|()| read_keys());
     terminal::disable_raw_mode()?;
     output::note("");
-    Some(typed.map_err(Failure::new)?).filter(|it| !it.is_empty()).ok_or_else(missing)
+    Some(input.map_err(Failure::new)?).filter(|it| !it.is_empty()).ok_or_else(missing)
 }
 
 fn read_keys() -> io::Result<String> {
-    let mut typed = String::new();
+    let mut input = String::new();
     loop {
         let Event::Key(key) = event::read()? else { continue };
         match (key.code, key.modifiers.contains(KeyModifiers::CONTROL)) {
-            (KeyCode::Enter, _) | (KeyCode::Char('j'), true) => return Ok(typed),
+            (KeyCode::Enter, _) | (KeyCode::Char('j'), true) => return Ok(input),
             (KeyCode::Char('c' | 'd'), true) => return Err(io::Error::other("cancelled")),
-            (KeyCode::Char('u'), true) => typed.clear(),
-            (KeyCode::Backspace, _) | (KeyCode::Char('h'), true) => _ = typed.pop(),
-            (KeyCode::Tab, _) => typed.push('\t'),
-            (KeyCode::Char(character), false) => typed.push(character),
+            (KeyCode::Char('u'), true) => input.clear(),
+            (KeyCode::Backspace, _) | (KeyCode::Char('h'), true) => _ = input.pop(),
+            (KeyCode::Tab, _) => input.push('\t'),
+            (KeyCode::Char(character), false) => input.push(character),
             _ => {}
         }
     }

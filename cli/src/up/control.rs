@@ -13,17 +13,17 @@ use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{UnixListener, UnixStream};
 use world::World;
 
-use super::platform::Laptop;
+use super::platform::LocalPlatform;
 use crate::failure::Failure;
 
 /// The socket's name in the data directory.
-pub(crate) const NAME: &str = "control.sock";
+pub(crate) const SOCKET_NAME: &str = "control.sock";
 /// Only for its user.
-const MODE: u32 = 0o600;
+const SOCKET_MODE: u32 = 0o600;
 /// How often it is looked whether brokers run yet.
-const LOOK_EVERY: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// The longest question; an answer is shorter.
-const LINE_BYTES_MAX: u64 = 4096;
+const MAX_LINE_BYTES: u64 = 4096;
 
 /// What is done to a broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -38,34 +38,34 @@ pub(crate) enum Action {
 }
 
 #[derive(Serialize, Deserialize)]
-struct Question {
+struct Request {
     action: Action,
     broker: i32,
 }
 
 #[derive(Serialize, Deserialize)]
-struct Answer {
+struct Response {
     /// Why it was not done.
     error: Option<String>,
 }
 
 /// Asks the `klamm up` of the data directory `dir`.
-pub(crate) async fn ask(dir: &Path, action: Action, broker: i32) -> Result<(), Failure> {
+pub(crate) async fn send(dir: &Path, action: Action, broker: i32) -> Result<(), Failure> {
     let path = socket_path(dir).map_err(Failure::new)?;
-    let nobody = |error: io::Error| {
+    let unreachable = |error: io::Error| {
         Failure::new(format!("cannot reach `klamm up` at {}: {error}", path.display()))
             .hint("start it or set --data-dir, and run this command as the same user")
     };
-    let mut stream = UnixStream::connect(&path).await.map_err(nobody)?;
-    let question = Question { action, broker };
-    stream.write_all(&line(&question)).await.map_err(nobody)?;
-    let answer: Answer = read(&mut stream).await.map_err(nobody)?;
-    answer.error.map_or(Ok(()), |error| Err(Failure::new(error)))
+    let mut stream = UnixStream::connect(&path).await.map_err(unreachable)?;
+    let request = Request { action, broker };
+    stream.write_all(&encode_line(&request)).await.map_err(unreachable)?;
+    let response: Response = read_message(&mut stream).await.map_err(unreachable)?;
+    response.error.map_or(Ok(()), |error| Err(Failure::new(error)))
 }
 
 /// The path of the socket in `dir`, if it fits into a socket address.
 fn socket_path(dir: &Path) -> io::Result<PathBuf> {
-    let path = dir.join(NAME);
+    let path = dir.join(SOCKET_NAME);
     match std::os::unix::net::SocketAddr::from_pathname(&path) {
         Ok(_) => Ok(path),
         Err(_) => Err(io::Error::other(format!(
@@ -93,16 +93,16 @@ impl Socket {
         }
         let listener = UnixListener::bind(&path)?;
         let socket = Self { listener, path };
-        std::fs::set_permissions(&socket.path, std::fs::Permissions::from_mode(MODE))?;
+        std::fs::set_permissions(&socket.path, std::fs::Permissions::from_mode(SOCKET_MODE))?;
         Ok(socket)
     }
 
     /// The next who may ask. Whoever connected before the mode was set is looked at as well.
     async fn accept(&self) -> io::Result<UnixStream> {
-        let own = std::fs::metadata(&self.path)?;
+        let metadata = std::fs::metadata(&self.path)?;
         loop {
             let (stream, _) = self.listener.accept().await?;
-            if stream.peer_cred()?.uid() == std::os::unix::fs::MetadataExt::uid(&own) {
+            if stream.peer_cred()?.uid() == std::os::unix::fs::MetadataExt::uid(&metadata) {
                 return Ok(stream);
             }
         }
@@ -123,16 +123,16 @@ fn remove(path: &Path) -> io::Result<()> {
 
 /// Who hears what `klamm cluster kill`, `stop` and `start` ask for.
 #[derive(Default)]
-pub(super) struct Control {
+pub(super) struct ControlServer {
     /// Nothing until brokers run; then nothing in it if it cannot be opened.
     socket: OnceCell<Option<Socket>>,
 }
 
-impl Control {
+impl ControlServer {
     /// Lets others ask, once brokers run.
-    pub(super) fn open(&self, laptop: &Laptop) {
+    pub(super) fn open(&self, platform: &LocalPlatform) {
         if self.socket.get().is_none()
-            && let Some(dir) = laptop.dir()
+            && let Some(dir) = platform.dir()
         {
             let opened = Socket::open(&dir).inspect_err(|error| {
                 tracing::warn!(%error, "`klamm cluster kill`, `stop` and `start` will not work");
@@ -142,44 +142,44 @@ impl Control {
     }
 
     /// Answers, for ever.
-    pub(super) async fn serve(&self, laptop: &Laptop, world: &World) {
+    pub(super) async fn serve(&self, platform: &LocalPlatform, world: &World) {
         loop {
             let Some(Some(socket)) = self.socket.get() else {
-                world.clock.sleep(LOOK_EVERY).await;
+                world.clock.sleep(POLL_INTERVAL).await;
                 continue;
             };
             // One after the other: a person asks.
-            let answered = match socket.accept().await {
-                Ok(stream) => answer(laptop, stream).await,
+            let result = match socket.accept().await {
+                Ok(stream) => handle_request(platform, stream).await,
                 Err(error) => Err(error),
             };
-            if let Err(error) = answered {
+            if let Err(error) = result {
                 tracing::debug!(%error, "control request failed");
-                world.clock.sleep(LOOK_EVERY).await;
+                world.clock.sleep(POLL_INTERVAL).await;
             }
         }
     }
 }
 
-async fn answer(laptop: &Laptop, mut stream: UnixStream) -> io::Result<()> {
-    let Question { action, broker } = read(&mut stream).await?;
-    let done = match action {
-        Action::Kill => laptop.kill_broker(broker).await,
-        Action::Stop => laptop.stop_broker(broker).await,
-        Action::Start => laptop.start_broker(broker).await,
+async fn handle_request(platform: &LocalPlatform, mut stream: UnixStream) -> io::Result<()> {
+    let Request { action, broker } = read_message(&mut stream).await?;
+    let result = match action {
+        Action::Kill => platform.kill_broker(broker).await,
+        Action::Stop => platform.stop_broker(broker).await,
+        Action::Start => platform.start_broker(broker).await,
     };
-    stream.write_all(&line(&Answer { error: done.err() })).await
+    stream.write_all(&encode_line(&Response { error: result.err() })).await
 }
 
-fn line(message: &impl Serialize) -> Vec<u8> {
+fn encode_line(message: &impl Serialize) -> Vec<u8> {
     let mut line = serde_json::to_vec(message).expect("it is made of numbers and texts");
     line.push(b'\n');
     line
 }
 
-async fn read<T: for<'de> Deserialize<'de>>(stream: &mut UnixStream) -> io::Result<T> {
+async fn read_message<T: for<'de> Deserialize<'de>>(stream: &mut UnixStream) -> io::Result<T> {
     let mut line = String::new();
-    let mut limited = BufReader::new(tokio::io::AsyncReadExt::take(stream, LINE_BYTES_MAX));
+    let mut limited = BufReader::new(tokio::io::AsyncReadExt::take(stream, MAX_LINE_BYTES));
     limited.read_line(&mut line).await?;
     Ok(serde_json::from_str(&line)?)
 }

@@ -10,7 +10,7 @@ use world::Disk;
 use crate::failure::Failure;
 
 #[derive(Serialize, Deserialize)]
-struct Asked {
+struct DeletionRequest {
     kind: String,
     namespace: String,
     name: String,
@@ -21,20 +21,20 @@ fn path(dir: &Path) -> PathBuf {
 }
 
 /// Asks for `keys` to be deleted.
-pub(crate) fn ask(disk: &dyn Disk, dir: &Path, keys: &[Key]) -> Result<(), Failure> {
-    let asked = |key: &Key| Asked {
+pub(crate) fn request(disk: &dyn Disk, dir: &Path, keys: &[Key]) -> Result<(), Failure> {
+    let requests = |key: &Key| DeletionRequest {
         kind: key.kind.to_string(),
         namespace: key.namespace.clone(),
         name: key.name.clone(),
     };
-    let asked: Vec<_> = keys.iter().map(asked).collect();
-    let bytes = serde_json::to_vec(&asked).expect("it is made of strings");
+    let requests: Vec<_> = keys.iter().map(requests).collect();
+    let bytes = serde_json::to_vec(&requests).expect("it is made of strings");
     disk.write_atomic(&path(dir), &bytes)
         .map_err(|error| Failure::new(format!("cannot write {}: {error}", path(dir).display())))
 }
 
 /// Whether something was asked for and not taken yet.
-pub(crate) fn is_asked(disk: &dyn Disk, dir: &Path) -> bool {
+pub(crate) fn is_pending(disk: &dyn Disk, dir: &Path) -> bool {
     disk.exists(&path(dir))
 }
 
@@ -53,10 +53,10 @@ pub(super) fn take(disk: &dyn Disk, dir: &Path) -> Vec<Key> {
         tracing::warn!(%error, "cannot remove the deletion request");
         return Vec::new();
     }
-    let asked: Vec<Asked> = serde_json::from_slice(&bytes).unwrap_or_default();
-    let key = |asked: Asked| {
-        let kind = Kind::ALL.into_iter().find(|kind| kind.as_str() == asked.kind)?;
-        Some(Key { kind, namespace: asked.namespace, name: asked.name })
+    let request: Vec<DeletionRequest> = serde_json::from_slice(&bytes).unwrap_or_default();
+    let key = |request: DeletionRequest| {
+        let kind = Kind::ALL.into_iter().find(|kind| kind.as_str() == request.kind)?;
+        Some(Key { kind, namespace: request.namespace, name: request.name })
     };
-    asked.into_iter().filter_map(key).collect()
+    request.into_iter().filter_map(key).collect()
 }

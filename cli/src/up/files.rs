@@ -14,16 +14,16 @@ use crate::user_file;
 /// The files of a directory that are read, as in kubectl.
 const EXTENSIONS: [&str; 3] = ["yaml", "yml", "json"];
 /// The most errors that are reported for one file.
-const PROBLEMS_MAX: usize = 20;
+const MAX_PROBLEMS: usize = 20;
 
 /// The files and directories of the command line.
 pub(crate) struct Files {
     paths: Vec<PathBuf>,
-    watched: Vec<Watched>,
+    watched: Vec<WatchedFile>,
 }
 
 #[derive(Default)]
-struct Watched {
+struct WatchedFile {
     path: PathBuf,
     content: Option<String>,
     /// A pipe can be read only once.
@@ -55,7 +55,7 @@ impl Files {
     /// When one cannot be read or is not valid.
     pub(crate) fn open(paths: &[PathBuf]) -> Result<Self, Failure> {
         let mut files = Self { paths: paths.to_vec(), watched: Vec::new() };
-        files.look();
+        files.poll();
         let problems = files.problems();
         if problems.is_empty() {
             return Ok(files);
@@ -65,25 +65,26 @@ impl Files {
     }
 
     /// Looks at the files again; whether any changed.
-    pub(super) fn look(&mut self) -> bool {
-        let mut before: BTreeMap<PathBuf, Watched> =
+    pub(super) fn poll(&mut self) -> bool {
+        let mut previous: BTreeMap<PathBuf, WatchedFile> =
             self.watched.drain(..).map(|it| (it.path.clone(), it)).collect();
         let (mut is_changed, mut seen) = (false, BTreeSet::new());
         for path in self.paths.iter().flat_map(|path| expand(path)) {
             if seen.insert(path.clone()) {
-                let mut watched =
-                    before.remove(&path).unwrap_or(Watched { path, ..Watched::default() });
-                is_changed |= watched.look();
+                let mut watched = previous
+                    .remove(&path)
+                    .unwrap_or(WatchedFile { path, ..WatchedFile::default() });
+                is_changed |= watched.poll();
                 self.watched.push(watched);
             }
         }
-        is_changed || !before.is_empty()
+        is_changed || !previous.is_empty()
     }
 
     /// All that is declared. As with `kubectl apply`, the last declaration of a resource wins.
     pub(crate) fn declared(&self) -> BTreeMap<Key, Resource> {
-        let all = self.watched.iter().flat_map(|watched| &watched.declared);
-        all.map(|resource| (resource.key(), resource.clone())).collect()
+        let resources = self.watched.iter().flat_map(|watched| &watched.declared);
+        resources.map(|resource| (resource.key(), resource.clone())).collect()
     }
 
     /// A warning for each declaration that replaces an earlier one.
@@ -108,8 +109,8 @@ impl Files {
     }
 }
 
-impl Watched {
-    fn look(&mut self) -> bool {
+impl WatchedFile {
+    fn poll(&mut self) -> bool {
         if self.is_exhausted {
             return false;
         }
@@ -127,7 +128,7 @@ impl Watched {
         }
         let results = crds::parse(&content, &self.path.display().to_string());
         let errors = results.iter().filter_map(|result| result.as_ref().err());
-        self.problems = errors.take(PROBLEMS_MAX).map(ToString::to_string).collect();
+        self.problems = errors.take(MAX_PROBLEMS).map(ToString::to_string).collect();
         let parsed: Vec<Resource> = results.into_iter().flatten().collect();
         let keys: BTreeSet<Key> = parsed.iter().map(Resource::key).collect();
         // An error cannot always be traced to a document, so a missing resource keeps its last declaration.
@@ -149,12 +150,12 @@ mod tests {
         TOPIC.replace("NAME", name)
     }
 
-    struct Folder {
+    struct TestDir {
         dir: tempfile::TempDir,
         disk: std::sync::Arc<dyn world::Disk>,
     }
 
-    impl Folder {
+    impl TestDir {
         fn new() -> Self {
             Self { dir: tempfile::tempdir().unwrap(), disk: crate::session::world().disk }
         }
@@ -173,44 +174,44 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_does_not_parse_declares_what_it_declared_before() {
-        let folder = Folder::new();
-        folder.write(&format!("{}---\n{}", topic("a"), topic("b")));
-        let mut files = Files::open(&[folder.path()]).unwrap();
-        assert_eq!(Folder::names(&files), ["a", "b"]);
-        assert!(!files.look());
+    fn invalid_file_keeps_its_previous_declarations() {
+        let dir = TestDir::new();
+        dir.write(&format!("{}---\n{}", topic("a"), topic("b")));
+        let mut files = Files::open(&[dir.path()]).unwrap();
+        assert_eq!(TestDir::names(&files), ["a", "b"]);
+        assert!(!files.poll());
         for broken in ["{", "kind: Topic", &topic("a").replace("partitions: 3", "partitions: x")] {
-            folder.write(broken);
-            assert!(files.look(), "{broken}");
-            assert_eq!(Folder::names(&files), ["a", "b"], "{broken}");
+            dir.write(broken);
+            assert!(files.poll(), "{broken}");
+            assert_eq!(TestDir::names(&files), ["a", "b"], "{broken}");
             assert!(!files.problems().is_empty(), "{broken}");
         }
-        folder.write(&topic("b"));
-        assert!(files.look());
-        assert_eq!(Folder::names(&files), ["b"]);
+        dir.write(&topic("b"));
+        assert!(files.poll());
+        assert_eq!(TestDir::names(&files), ["b"]);
         assert!(files.problems().is_empty());
     }
 
     #[test]
-    fn a_file_that_is_gone_changes_nothing_and_is_told_once() {
-        let folder = Folder::new();
-        folder.write(&topic("a"));
-        let mut files = Files::open(&[folder.path()]).unwrap();
-        folder.disk.remove_file(&folder.path()).unwrap();
-        assert!(files.look());
-        assert!(!files.look());
-        assert_eq!(Folder::names(&files), ["a"]);
+    fn missing_file_keeps_its_declarations_and_is_reported_once() {
+        let dir = TestDir::new();
+        dir.write(&topic("a"));
+        let mut files = Files::open(&[dir.path()]).unwrap();
+        dir.disk.remove_file(&dir.path()).unwrap();
+        assert!(files.poll());
+        assert!(!files.poll());
+        assert_eq!(TestDir::names(&files), ["a"]);
         assert_eq!(files.problems().len(), 1);
     }
 
     #[test]
     fn the_last_declaration_wins_at_the_start_and_while_running() {
-        let folder = Folder::new();
-        folder.write(&topic("a"));
-        let mut running = Files::open(&[folder.path()]).unwrap();
-        folder.write(&format!("{}---\n{}", topic("a"), topic("a").replace('3', "5")));
-        assert!(running.look());
-        for files in [running, Files::open(&[folder.path()]).unwrap()] {
+        let dir = TestDir::new();
+        dir.write(&topic("a"));
+        let mut running = Files::open(&[dir.path()]).unwrap();
+        dir.write(&format!("{}---\n{}", topic("a"), topic("a").replace('3', "5")));
+        assert!(running.poll());
+        for files in [running, Files::open(&[dir.path()]).unwrap()] {
             let Some((_, Resource::Topic(topic))) = files.declared().pop_first() else {
                 panic!("no Topic")
             };
@@ -220,19 +221,16 @@ mod tests {
 
     #[test]
     fn a_directory_is_watched_for_manifests() {
-        let folder = Folder::new();
-        folder.write(&topic("a"));
-        let mut files = Files::open(&[folder.dir.path().to_owned()]).unwrap();
+        let dir = TestDir::new();
+        dir.write(&topic("a"));
+        let mut files = Files::open(&[dir.dir.path().to_owned()]).unwrap();
         for (file, name) in [("b.yml", "b"), ("c.yaml.bak", "c"), ("._d.yaml", "d")] {
-            folder
-                .disk
-                .write_atomic(&folder.dir.path().join(file), topic(name).as_bytes())
-                .unwrap();
+            dir.disk.write_atomic(&dir.dir.path().join(file), topic(name).as_bytes()).unwrap();
         }
-        assert!(files.look());
-        assert_eq!(Folder::names(&files), ["a", "b"]);
-        folder.disk.remove_file(&folder.path()).unwrap();
-        assert!(files.look());
-        assert_eq!(Folder::names(&files), ["b"]);
+        assert!(files.poll());
+        assert_eq!(TestDir::names(&files), ["a", "b"]);
+        dir.disk.remove_file(&dir.path()).unwrap();
+        assert!(files.poll());
+        assert_eq!(TestDir::names(&files), ["b"]);
     }
 }

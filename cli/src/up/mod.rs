@@ -22,24 +22,24 @@ use crate::{environment, session};
 
 pub(crate) mod control;
 pub(crate) mod deletions;
-mod figures;
 pub(crate) mod files;
+mod local_broker;
 mod platform;
 mod resources;
-mod seat;
+mod scale_down;
 mod secrets;
 mod settings;
-mod shrink;
+mod stats;
 mod view;
 
-use figures::Figures;
 use files::Files;
-use platform::Laptop;
+use platform::LocalPlatform;
 use settings::CommandLine;
+use stats::Stats;
 use view::View;
 
 /// How often files are looked at.
-const LOOK_EVERY: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Run a local cluster, optionally from YAML manifests.
 #[derive(Debug, clap::Args)]
@@ -75,72 +75,73 @@ pub(crate) struct UpArgs {
 }
 
 /// Where the data of a cluster is kept, unless the command line says otherwise.
-pub(crate) fn data_dir_of(cluster: &str) -> PathBuf {
+pub(crate) fn default_data_dir(cluster: &str) -> PathBuf {
     Path::new(".klamm").join(cluster)
 }
 
 /// Runs until it is told to stop.
 pub(crate) fn run(args: &UpArgs) -> Result<(), Failure> {
-    let command_line = CommandLine::read(args)
+    let command_line = CommandLine::parse(args)
         .map_err(|(flag, error)| Failure::usage(format!("{flag}: {error}")))?;
-    environment::warn_of_kafka_variables(false);
+    environment::warn_about_kafka_variables(false);
     session::run(async {
         let world = session::world();
         let mut files = Files::open(&args.file)?;
-        let laptop = Rc::new(Laptop::new(world.clone(), args, command_line, files.declared())?);
-        let worked = {
-            let control = control::Control::default();
-            let work = work(&world, &laptop, &mut files, &control);
+        let platform =
+            Rc::new(LocalPlatform::new(world.clone(), args, command_line, files.declared())?);
+        let result = {
+            let control = control::ControlServer::default();
+            let work = reconcile_loop(&world, &platform, &mut files, &control);
             tokio::select! {
                 biased;
-                stopped = session::stop_asked() => stopped,
-                failed = work => failed,
-                () = control.serve(&laptop, &world) => Ok(()),
+                stopped = session::shutdown_signal() => stopped,
+                result = work => result,
+                () = control.serve(&platform, &world) => Ok(()),
             }
         };
-        let saved = laptop.save().await.map_err(Failure::new);
-        let stopped = laptop.stop().await;
-        worked.and(saved).and(stopped)
+        let saved = platform.save().await.map_err(Failure::new);
+        let stopped = platform.stop().await;
+        result.and(saved).and(stopped)
     })
 }
 
-async fn work(
+async fn reconcile_loop(
     world: &World,
-    laptop: &Rc<Laptop>,
+    platform: &Rc<LocalPlatform>,
     files: &mut Files,
-    control: &control::Control,
+    control: &control::ControlServer,
 ) -> Result<(), Failure> {
-    let mut reconciler = Reconciler::new(Rc::clone(laptop) as Rc<dyn operator::Platform>);
-    let mut figures = Figures::default();
+    let mut reconciler = Reconciler::new(Rc::clone(platform) as Rc<dyn operator::Platform>);
+    let mut stats = Stats::default();
     let mut view = View::new(world.clock.tick());
-    let mut pass = reconciler.reconcile_all(Now::of(&*world.clock)).await;
+    let mut pass = reconciler.reconcile_all(Now::from_clock(&*world.clock)).await;
     let mut due = world.clock.tick() + pass.next;
-    laptop.check_started()?;
+    platform.check_started()?;
     let mut duplicates = files.duplicates();
     loop {
-        let is_changed = files.look();
+        let is_changed = files.poll();
         if is_changed {
-            laptop.declare(files.declared(), files.problems());
+            platform.declare(files.declared(), files.problems());
             duplicates = files.duplicates();
         }
-        if laptop.take_deletions() || is_changed {
-            pass = reconciler.reconcile_all(Now::of(&*world.clock)).await;
+        if platform.take_deletions() || is_changed {
+            pass = reconciler.reconcile_all(Now::from_clock(&*world.clock)).await;
             due = world.clock.tick() + pass.next;
         } else if world.clock.tick() >= due {
-            pass = reconciler.reconcile_due(Now::of(&*world.clock)).await;
+            pass = reconciler.reconcile_due(Now::from_clock(&*world.clock)).await;
             due = world.clock.tick() + pass.next;
         }
-        laptop.end_failed().await?;
+        platform.reap_failed().await?;
         // A full disk is no reason to end: brokers still serve what they have, and there may be room again.
-        let unsaved = laptop.save().await.err();
-        if let Some(admin) = laptop.client() {
-            figures.sample(&admin, world.clock.tick()).await;
+        let save_error = platform.save().await.err();
+        if let Some(admin) = platform.client() {
+            stats.sample(&admin, world.clock.tick()).await;
         }
         // Whoever reads where it listens may ask at once.
-        control.open(laptop);
+        control.open(platform);
         let problems =
-            files.problems().into_iter().chain(duplicates.clone()).chain(unsaved).collect();
-        view.show(&laptop.shown(problems), &figures, world)?;
-        world.clock.sleep(LOOK_EVERY).await;
+            files.problems().into_iter().chain(duplicates.clone()).chain(save_error).collect();
+        view.show(&platform.snapshot(problems), &stats, world)?;
+        world.clock.sleep(POLL_INTERVAL).await;
     }
 }

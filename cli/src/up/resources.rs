@@ -21,13 +21,13 @@ pub(super) struct Resources {
     /// What no file declares: Topics and ConsumerGroups that planners do not see, with their last spec.
     unmanaged: BTreeMap<Key, Resource>,
     /// Clusters that no file declares, and that go on all the same.
-    orphans: BTreeSet<Key>,
+    undeclared_clusters: BTreeSet<Key>,
     /// What `klamm delete` deleted: its document is ignored until it changes.
     deleted: BTreeMap<Key, Resource>,
     /// Clusters that are to be deleted once nothing else is.
-    doomed: BTreeSet<Key>,
+    clusters_to_delete: BTreeSet<Key>,
     /// Why a declared change does not count.
-    refused: BTreeMap<Key, String>,
+    rejected: BTreeMap<Key, String>,
     /// When the files were last read, RFC 3339.
     declared_at: String,
     is_changed: bool,
@@ -35,22 +35,22 @@ pub(super) struct Resources {
 
 impl Resources {
     /// What a status file remembers: nothing is managed before a file declares it.
-    pub(super) fn remembered(resources: Vec<Resource>, deleted: Vec<Resource>) -> Self {
-        let keyed = |all: Vec<Resource>| all.into_iter().map(|it| (it.key(), it)).collect();
+    pub(super) fn from_status(resources: Vec<Resource>, deleted: Vec<Resource>) -> Self {
+        let keyed = |list: Vec<Resource>| list.into_iter().map(|it| (it.key(), it)).collect();
         Self { unmanaged: keyed(resources), deleted: keyed(deleted), ..Self::default() }
     }
 
     /// Takes over what files declare now.
     pub(super) fn declare(&mut self, declared: BTreeMap<Key, Resource>, now: &str) {
         now.clone_into(&mut self.declared_at);
-        self.refused.clear();
+        self.rejected.clear();
         self.is_changed = true;
-        let names: BTreeSet<Key> = declared.keys().cloned().collect();
-        let vanished: Vec<Key> =
-            self.managed.keys().filter(|it| !names.contains(*it)).cloned().collect();
-        for key in vanished {
+        let declared_keys: BTreeSet<Key> = declared.keys().cloned().collect();
+        let undeclared: Vec<Key> =
+            self.managed.keys().filter(|it| !declared_keys.contains(*it)).cloned().collect();
+        for key in undeclared {
             if key.kind == Kind::Cluster {
-                self.orphans.insert(key);
+                self.undeclared_clusters.insert(key);
             } else if let Some(resource) = self.managed.remove(&key) {
                 if is_being_deleted(&resource) {
                     self.managed.insert(key, resource);
@@ -62,21 +62,21 @@ impl Resources {
         self.deleted.retain(|key, old| declared.get(key).is_some_and(|new| new.same_spec(old)));
         for (key, new) in declared {
             if self.deleted.contains_key(&key) {
-                let why = "deleted by `klamm delete`; edit its document to recreate it, or remove the \
+                let reason = "deleted by `klamm delete`; edit its document to recreate it, or remove the \
                      document";
-                self.refused.insert(key, why.to_owned());
+                self.rejected.insert(key, reason.to_owned());
                 continue;
             }
-            self.orphans.remove(&key);
+            self.undeclared_clusters.remove(&key);
             let old = self.managed.get(&key).or_else(|| self.unmanaged.get(&key)).cloned();
-            match merged(old.as_ref(), new) {
+            match merge(old.as_ref(), new) {
                 Ok(resource) => {
                     self.unmanaged.remove(&key);
                     self.managed.insert(key, resource);
                 }
                 Err(errors) => {
-                    let told: Vec<_> = errors.iter().map(show).collect();
-                    self.refused.insert(key.clone(), told.join("; "));
+                    let messages: Vec<_> = errors.iter().map(format_error).collect();
+                    self.rejected.insert(key.clone(), messages.join("; "));
                     // It is declared: the planners go on with the spec from before.
                     if let Some(old) = self.unmanaged.remove(&key) {
                         self.managed.insert(key, old);
@@ -88,14 +88,14 @@ impl Resources {
 
     /// Marks what is to be deleted; whether there was something to mark. A Cluster is marked once nothing else is being
     /// deleted: its brokers do that.
-    pub(super) fn delete_all(&mut self, asked: Vec<Key>, now: &str) -> bool {
+    pub(super) fn delete_all(&mut self, keys: Vec<Key>, now: &str) -> bool {
         let (clusters, others): (Vec<Key>, Vec<Key>) =
-            asked.into_iter().partition(|key| key.kind == Kind::Cluster);
-        self.doomed.extend(clusters);
+            keys.into_iter().partition(|key| key.kind == Kind::Cluster);
+        self.clusters_to_delete.extend(clusters);
         let mut marked = others.iter().filter(|key| self.delete(key, now)).count();
-        let is_going = |it: &Resource| it.kind() != Kind::Cluster && is_being_deleted(it);
-        if !self.managed.values().any(is_going) {
-            let clusters = std::mem::take(&mut self.doomed);
+        let is_deleting = |it: &Resource| it.kind() != Kind::Cluster && is_being_deleted(it);
+        if !self.managed.values().any(is_deleting) {
+            let clusters = std::mem::take(&mut self.clusters_to_delete);
             marked += clusters.iter().filter(|key| self.delete(key, now)).count();
         }
         marked > 0
@@ -103,9 +103,9 @@ impl Resources {
 
     /// Marks a resource as being deleted; whether there is one to delete.
     fn delete(&mut self, key: &Key, now: &str) -> bool {
-        let found = self.managed.get(key).or_else(|| self.unmanaged.get(key));
-        let Some(found) = found.filter(|it| !is_being_deleted(it)) else { return false };
-        let mut value = Resource::to_json(found);
+        let resource = self.managed.get(key).or_else(|| self.unmanaged.get(key));
+        let Some(resource) = resource.filter(|it| !is_being_deleted(it)) else { return false };
+        let mut value = Resource::to_json(resource);
         value["metadata"]["deletionTimestamp"] = json!(now);
         let Some(marked) = from_value(value) else { return false };
         self.unmanaged.remove(key);
@@ -117,7 +117,7 @@ impl Resources {
     /// Lets a deleted resource go.
     pub(super) fn release(&mut self, key: &Key) {
         self.is_changed = true;
-        self.orphans.remove(key);
+        self.undeclared_clusters.remove(key);
         if let Some(resource) = self.managed.remove(key) {
             self.deleted.insert(key.clone(), resource);
         }
@@ -126,8 +126,8 @@ impl Resources {
     /// Keeps the status that `resource` carries.
     pub(super) fn write_status(&mut self, resource: &Resource) {
         // A spec that changed meanwhile stays; its status comes with the next pass.
-        if let Some(known) = self.managed.get_mut(&resource.key()) {
-            known.copy_status(resource);
+        if let Some(stored) = self.managed.get_mut(&resource.key()) {
+            stored.copy_status(resource);
             self.is_changed = true;
         }
     }
@@ -139,14 +139,14 @@ impl Resources {
 
     /// All, managed or not. A rejected change shows in the conditions.
     pub(super) fn all(&self) -> Vec<Resource> {
-        let shown = |(key, resource): (&Key, &Resource)| {
+        let with_rejection = |(key, resource): (&Key, &Resource)| {
             let mut resource = resource.clone();
-            if let Some(why) = self.refused.get(key) {
-                mark_rejected(&mut resource, why, &self.declared_at);
+            if let Some(reason) = self.rejected.get(key) {
+                mark_rejected(&mut resource, reason, &self.declared_at);
             }
             resource
         };
-        self.managed.iter().chain(&self.unmanaged).map(shown).collect()
+        self.managed.iter().chain(&self.unmanaged).map(with_rejection).collect()
     }
 
     /// What was deleted, and may still be declared.
@@ -156,12 +156,12 @@ impl Resources {
 
     /// What no file declares.
     pub(super) fn unmanaged(&self) -> Vec<Key> {
-        self.unmanaged.keys().chain(&self.orphans).cloned().collect()
+        self.unmanaged.keys().chain(&self.undeclared_clusters).cloned().collect()
     }
 
     /// Why declared changes do not count.
-    pub(super) fn refused(&self) -> Vec<String> {
-        self.refused.iter().map(|(key, why)| format!("{key}: {why}")).collect()
+    pub(super) fn rejected(&self) -> Vec<String> {
+        self.rejected.iter().map(|(key, reason)| format!("{key}: {reason}")).collect()
     }
 
     /// Whether anything changed since the last call.
@@ -176,19 +176,19 @@ impl Resources {
 }
 
 /// Reports that the resource is not as its file declares. On Kubernetes, `kubectl apply` would have failed instead.
-fn mark_rejected(resource: &mut Resource, why: &str, at: &str) {
+fn mark_rejected(resource: &mut Resource, reason: &str, time: &str) {
     let observed_generation = resource.meta().generation;
-    let all = resource.conditions_mut();
-    for (type_, holds) in [(READY, false), (STALLED, true)] {
+    let current = resource.conditions_mut();
+    for (type_, is_true) in [(READY, false), (STALLED, true)] {
         let condition = Condition {
             type_: type_.to_owned(),
-            status: holds.into(),
+            status: is_true.into(),
             reason: TopicReason::InvalidSpec.as_str().to_owned(),
-            message: format!("{why}; hint: correct the file; the previous spec stays in effect"),
+            message: format!("{reason}; hint: correct the file; the previous spec stays in effect"),
             observed_generation,
-            last_transition_time: at.to_owned(),
+            last_transition_time: time.to_owned(),
         };
-        conditions::set(all, condition);
+        conditions::set(current, condition);
     }
 }
 
@@ -196,7 +196,7 @@ fn is_being_deleted(resource: &Resource) -> bool {
     resource.meta().deletion_timestamp.is_some()
 }
 
-fn show(error: &FieldError) -> String {
+fn format_error(error: &FieldError) -> String {
     match &error.hint {
         Some(hint) => format!("{}: {} ({hint})", error.path, error.message),
         None => format!("{}: {}", error.path, error.message),
@@ -204,7 +204,7 @@ fn show(error: &FieldError) -> String {
 }
 
 /// `new` with the status and the generation of `old`, as an API server would keep them.
-fn merged(old: Option<&Resource>, mut new: Resource) -> Result<Resource, Vec<FieldError>> {
+fn merge(old: Option<&Resource>, mut new: Resource) -> Result<Resource, Vec<FieldError>> {
     let Some(old) = old else {
         new.meta_mut().generation = Some(1);
         return Ok(new);
@@ -258,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn a_changed_spec_is_a_new_generation_and_the_same_one_is_not() {
+    fn generation_increases_only_when_the_spec_changes() {
         let mut resources = Resources::default();
         resources.declare(declared(&[("a", 3)]), NOW);
         assert_eq!(managed(&resources), ["demo@1", "a@1"]);
@@ -269,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn what_vanishes_from_the_files_is_left_alone_and_comes_back() {
+    fn undeclared_resources_are_unmanaged_until_declared_again() {
         let mut resources = Resources::default();
         resources.declare(declared(&[("a", 3)]), NOW);
         resources.declare(BTreeMap::new(), NOW);
@@ -281,31 +281,31 @@ mod tests {
     }
 
     #[test]
-    fn fewer_partitions_are_refused_and_the_earlier_spec_stays() {
+    fn fewer_partitions_are_rejected_and_the_previous_spec_stays() {
         let mut resources = Resources::default();
         resources.declare(declared(&[("a", 3)]), NOW);
         resources.declare(declared(&[("a", 2)]), NOW);
         assert_eq!(managed(&resources), ["demo@1", "a@1"]);
-        assert_eq!(resources.refused().len(), 1, "{:?}", resources.refused());
+        assert_eq!(resources.rejected().len(), 1, "{:?}", resources.rejected());
     }
 
     #[test]
-    fn a_cluster_is_deleted_once_its_topics_have_gone() {
+    fn cluster_is_deleted_after_its_topics() {
         let mut resources = Resources::default();
         resources.declare(declared(&[("a", 3), ("b", 3)]), NOW);
         let cluster = Key { kind: Kind::Cluster, ..key("demo") };
         let now = "2026-11-21T09:00:00Z";
-        let going = |resources: &Resources| -> Vec<String> {
+        let deleting = |resources: &Resources| -> Vec<String> {
             let all = resources.managed().into_iter().filter(is_being_deleted);
             all.map(|it| it.key().name).collect()
         };
         assert!(resources.delete_all(vec![cluster, key("a")], now));
-        assert_eq!(going(&resources), ["a"]);
+        assert_eq!(deleting(&resources), ["a"]);
         assert!(!resources.delete_all(Vec::new(), now));
-        assert_eq!(going(&resources), ["a"], "its brokers delete it");
+        assert_eq!(deleting(&resources), ["a"], "its brokers delete it");
         resources.release(&key("a"));
         assert!(resources.delete_all(Vec::new(), now));
-        assert_eq!(going(&resources), ["demo"], "nobody has asked for b to be deleted");
+        assert_eq!(deleting(&resources), ["demo"], "nobody has asked for b to be deleted");
     }
 
     #[test]

@@ -11,8 +11,8 @@ use operator::security::Secret;
 use world::Disk;
 
 /// The whole of a generated Secret. It is replaced atomically, after the files that are copied from it.
-const RECORD: &str = ".secret.json";
-const PRIVATE: u32 = 0o700;
+const RECORD_FILE: &str = ".secret.json";
+const PRIVATE_MODE: u32 = 0o700;
 
 #[derive(Clone)]
 pub(super) struct SecretFiles {
@@ -33,9 +33,9 @@ impl SecretFiles {
 
     pub(super) fn read(&self, namespace: &str, name: &str) -> io::Result<Option<Secret>> {
         let dir = self.namespace(namespace).join(name);
-        if self.disk.exists(&dir.join(RECORD)) {
-            let parsed = serde_json::from_slice(&self.disk.read(&dir.join(RECORD))?);
-            return parsed.map_err(|_| io::Error::other(format!("{RECORD} is damaged")));
+        if self.disk.exists(&dir.join(RECORD_FILE)) {
+            let parsed = serde_json::from_slice(&self.disk.read(&dir.join(RECORD_FILE))?);
+            return parsed.map_err(|_| io::Error::other(format!("{RECORD_FILE} is damaged")));
         }
         if !self.disk.exists(&dir) {
             return Ok(None);
@@ -58,11 +58,11 @@ impl SecretFiles {
     pub(super) fn write(&self, secret: &Secret) -> io::Result<()> {
         let dir = self.namespace(&secret.namespace).join(&secret.name);
         self.disk.create_dir_all(&self.namespace(&secret.namespace))?;
-        DirBuilder::new().recursive(true).mode(PRIVATE).create(&dir)?;
-        std::fs::set_permissions(&dir, std::fs::Permissions::from_mode(PRIVATE))?;
-        if !self.disk.exists(&dir.join(RECORD)) {
+        DirBuilder::new().recursive(true).mode(PRIVATE_MODE).create(&dir)?;
+        std::fs::set_permissions(&dir, std::fs::Permissions::from_mode(PRIVATE_MODE))?;
+        if !self.disk.exists(&dir.join(RECORD_FILE)) {
             // After a crash, the files below must not look like a Secret that the user provided.
-            self.disk.write_atomic(&dir.join(RECORD), b"null")?;
+            self.disk.write_atomic(&dir.join(RECORD_FILE), b"null")?;
         }
         for (key, value) in &secret.data {
             if self.disk.read(&dir.join(key)).ok().as_deref() != Some(value.as_bytes()) {
@@ -77,7 +77,7 @@ impl SecretFiles {
         {
             self.disk.remove_file(&dir.join(key))?;
         }
-        self.disk.write_atomic(&dir.join(RECORD), &serde_json::to_vec(secret)?)
+        self.disk.write_atomic(&dir.join(RECORD_FILE), &serde_json::to_vec(secret)?)
     }
 
     /// Removes the Secret that was generated for a User.

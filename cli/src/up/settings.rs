@@ -8,21 +8,21 @@ use config::{ConfigError, Settings};
 use crds::Cluster;
 
 use super::UpArgs;
-use crate::status_file::BROKERS;
+use crate::status_file::BROKERS_DIR;
 
 /// Whoever starts a consumer at their desk waits for no second one.
-const ALONE: &str = "group.initial.rebalance.delay.ms=0";
+const UNREPLICATED_DEFAULTS: &str = "group.initial.rebalance.delay.ms=0";
 /// With enough brokers, a topic that says nothing survives the loss of one.
-const TOGETHER: &str =
+const REPLICATED_DEFAULTS: &str =
     "group.initial.rebalance.delay.ms=0\ndefault.replication.factor=3\nmin.insync.replicas=2";
 /// So many are enough, as on Kubernetes.
-const ENOUGH: i32 = 3;
+const MIN_BROKERS_FOR_REPLICATION: i32 = 3;
 /// A secured Cluster has one block of this many ports per listener: the first client listener, the internal one, then the rest.
 const PORT_BLOCK: i32 = 5;
 
 /// The brokers of a Cluster, as they should run here.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Brokers {
+pub(super) struct DesiredBrokers {
     /// How many.
     pub(super) count: i32,
     /// How much each may store, in bytes.
@@ -30,14 +30,14 @@ pub(super) struct Brokers {
     /// Their settings, by Kafka's names.
     pub(super) config: BTreeMap<String, String>,
     /// The id of the cluster that they go on with, if there is one.
-    pub(super) former: Option<String>,
+    pub(super) restored_cluster_id: Option<String>,
     /// The names of the client listeners if the Cluster uses security; otherwise empty.
     pub(super) secured_listeners: Vec<String>,
 }
 
-impl Brokers {
+impl DesiredBrokers {
     /// So many of `cluster`.
-    pub(super) fn of(cluster: &Cluster, count: i32) -> Self {
+    pub(super) fn from_cluster(cluster: &Cluster, count: i32) -> Self {
         let spec = &cluster.spec;
         // The planner asks for no brokers whose storage is no amount.
         let storage_bytes = {
@@ -53,8 +53,9 @@ impl Brokers {
         if spec.schema_registry.is_some() {
             config.insert("klamm.schema.registry.enable".to_owned(), "true".to_owned());
         }
-        let former = spec.bootstrap.as_ref().map(|it| it.from_bucket.cluster_id.clone());
-        Self { count, storage_bytes, config, former, secured_listeners: Vec::new() }
+        let restored_cluster_id =
+            spec.bootstrap.as_ref().map(|it| it.from_bucket.cluster_id.clone());
+        Self { count, storage_bytes, config, restored_cluster_id, secured_listeners: Vec::new() }
     }
 }
 
@@ -73,7 +74,7 @@ impl CommandLine {
     ///
     /// # Errors
     /// When one is no address, by flag.
-    pub(super) fn read(args: &UpArgs) -> Result<Self, (&'static str, client::Error)> {
+    pub(super) fn parse(args: &UpArgs) -> Result<Self, (&'static str, client::Error)> {
         let split = |flag, address: &str| {
             // Port 0 lets the system choose one.
             match address.strip_suffix(":0") {
@@ -96,7 +97,7 @@ impl CommandLine {
     }
 
     /// Whether several brokers can be told apart: their ports follow the first one's.
-    pub(super) fn has_ports(&self) -> bool {
+    pub(super) fn has_fixed_port(&self) -> bool {
         self.listen.1 != 0
     }
 
@@ -122,26 +123,26 @@ impl CommandLine {
     }
 
     fn internal_address(&self, id: i32) -> String {
-        format!("127.0.0.1:{}", nth(self.listen.1, id + PORT_BLOCK))
+        format!("127.0.0.1:{}", broker_port(self.listen.1, id + PORT_BLOCK))
     }
 
     fn listeners(&self, id: i32, secured: &[String], (host, port): &(String, u16)) -> String {
         if secured.is_empty() {
-            return format!("PLAINTEXT://{host}:{}", nth(*port, id));
+            return format!("PLAINTEXT://{host}:{}", broker_port(*port, id));
         }
-        let mut all = vec![format!("INTERNAL://{}", self.internal_address(id))];
+        let mut listeners = vec![format!("INTERNAL://{}", self.internal_address(id))];
         for (name, block) in secured.iter().zip([0].into_iter().chain(2..)) {
-            all.push(format!(
+            listeners.push(format!(
                 "{}://{host}:{}",
                 name.to_uppercase(),
-                nth(*port, id + block * PORT_BLOCK)
+                broker_port(*port, id + block * PORT_BLOCK)
             ));
         }
-        all.join(",")
+        listeners.join(",")
     }
 
-    fn of_broker(&self, id: i32, secured: &[String]) -> Vec<String> {
-        let address = |(host, port): &(String, u16)| format!("{host}:{}", nth(*port, id));
+    fn overrides(&self, id: i32, secured: &[String]) -> Vec<String> {
+        let address = |(host, port): &(String, u16)| format!("{host}:{}", broker_port(*port, id));
         let http = self.http.as_ref().map(address).unwrap_or_default();
         let mut settings = vec![
             format!("listeners={}", self.listeners(id, secured, &self.listen)),
@@ -160,11 +161,11 @@ impl CommandLine {
     }
 
     /// How the brokers reach each other, on this machine.
-    fn voters(&self, wanted: &Brokers) -> String {
+    fn voters(&self, desired: &DesiredBrokers) -> String {
         let (host, port) = &self.listen;
         let host = if host == "0.0.0.0" || host.is_empty() { "127.0.0.1" } else { host };
-        let voters = (1..=wanted.count).map(|id| match wanted.secured_listeners.is_empty() {
-            true => format!("{id}@{host}:{}", nth(*port, id)),
+        let voters = (1..=desired.count).map(|id| match desired.secured_listeners.is_empty() {
+            true => format!("{id}@{host}:{}", broker_port(*port, id)),
             false => format!("{id}@{}", self.internal_address(id)),
         });
         voters.collect::<Vec<_>>().join(",")
@@ -172,38 +173,42 @@ impl CommandLine {
 }
 
 /// The port of broker `id`; the first one's is `port`.
-fn nth(port: u16, id: i32) -> u16 {
-    let further = u16::try_from(id - 1).unwrap_or(0);
-    if port == 0 { 0 } else { port.saturating_add(further) }
+fn broker_port(port: u16, id: i32) -> u16 {
+    let offset = u16::try_from(id - 1).unwrap_or(0);
+    if port == 0 { 0 } else { port.saturating_add(offset) }
 }
 
 /// Where broker `id` keeps its data.
-pub(super) fn dir_of(dir: &Path, id: i32) -> PathBuf {
-    if id == 1 { dir.to_owned() } else { dir.join(BROKERS).join(id.to_string()) }
+pub(super) fn broker_dir(dir: &Path, id: i32) -> PathBuf {
+    if id == 1 { dir.to_owned() } else { dir.join(BROKERS_DIR).join(id.to_string()) }
 }
 
 /// The settings of broker `id` in `dir` as the Cluster wants it. What suits a laptop gives way to the
 /// environment, that to the Cluster, and that to the command line.
-pub(super) fn of_broker(
+pub(super) fn broker_settings(
     dir: &Path,
     id: i32,
     cluster_id: Option<&str>,
-    wanted: &Brokers,
+    desired: &DesiredBrokers,
     environment: impl IntoIterator<Item = (String, String)>,
     command_line: &CommandLine,
 ) -> Result<Settings, ConfigError> {
     let mut set: Vec<String> =
-        wanted.config.iter().map(|(key, value)| format!("{key}={value}")).collect();
-    set.push(format!("klamm.storage.limit.bytes={}", wanted.storage_bytes));
-    set.push(format!("log.dirs={}", dir_of(dir, id).display()));
-    set.extend(command_line.of_broker(id, &wanted.secured_listeners));
-    if wanted.count > 1 {
+        desired.config.iter().map(|(key, value)| format!("{key}={value}")).collect();
+    set.push(format!("klamm.storage.limit.bytes={}", desired.storage_bytes));
+    set.push(format!("log.dirs={}", broker_dir(dir, id).display()));
+    set.extend(command_line.overrides(id, &desired.secured_listeners));
+    if desired.count > 1 {
         set.push(format!("node.id={id}"));
-        set.push(format!("controller.quorum.voters={}", command_line.voters(wanted)));
+        set.push(format!("controller.quorum.voters={}", command_line.voters(desired)));
     }
     set.extend(cluster_id.map(|cluster_id| format!("klamm.cluster.id={cluster_id}")));
-    let laptop = if wanted.count >= ENOUGH { TOGETHER } else { ALONE };
-    Settings::resolve(config::sources::merge(laptop, environment, &set)?)
+    let defaults = if desired.count >= MIN_BROKERS_FOR_REPLICATION {
+        REPLICATED_DEFAULTS
+    } else {
+        UNREPLICATED_DEFAULTS
+    };
+    Settings::resolve(config::sources::merge(defaults, environment, &set)?)
 }
 
 #[cfg(test)]
@@ -213,7 +218,7 @@ mod tests {
 
     use config::Settings;
 
-    use super::{Brokers, CommandLine, of_broker};
+    use super::{CommandLine, DesiredBrokers, broker_settings};
 
     const DELAY: &str = "group.initial.rebalance.delay.ms";
 
@@ -228,32 +233,33 @@ mod tests {
         }
     }
 
-    fn wanted(count: i32, config: BTreeMap<String, String>) -> Brokers {
-        Brokers {
+    fn desired(count: i32, config: BTreeMap<String, String>) -> DesiredBrokers {
+        DesiredBrokers {
             count,
             storage_bytes: 1 << 30,
             config,
-            former: None,
+            restored_cluster_id: None,
             secured_listeners: Vec::new(),
         }
     }
 
     fn delay(environment: &[&str], cluster: &[&str], set: &[&str]) -> i32 {
-        let named = |values: &[&str], name: &str| -> Vec<(String, String)> {
+        let pairs = |values: &[&str], name: &str| -> Vec<(String, String)> {
             values.iter().map(|value| (name.to_owned(), (*value).to_owned())).collect()
         };
-        let config: BTreeMap<String, String> = named(cluster, DELAY).into_iter().collect();
-        let environment = named(environment, "KLAMM_GROUP_INITIAL_REBALANCE_DELAY_MS");
+        let config: BTreeMap<String, String> = pairs(cluster, DELAY).into_iter().collect();
+        let environment = pairs(environment, "KLAMM_GROUP_INITIAL_REBALANCE_DELAY_MS");
         let set: Vec<String> = set.iter().map(|value| format!("{DELAY}={value}")).collect();
         let command_line = command_line("127.0.0.1", 9092, &set);
-        let wanted = wanted(1, config);
+        let desired = desired(1, config);
         let settings =
-            of_broker(Path::new("data"), 1, None, &wanted, environment, &command_line).unwrap();
+            broker_settings(Path::new("data"), 1, None, &desired, environment, &command_line)
+                .unwrap();
         settings.broker.group_initial_rebalance_delay_ms
     }
 
     #[test]
-    fn a_first_member_waits_for_nobody_unless_someone_says_so() {
+    fn initial_rebalance_delay_is_zero_unless_overridden() {
         assert_eq!(delay(&[], &[], &[]), 0);
         assert_eq!(delay(&["100"], &[], &[]), 100);
         assert_eq!(delay(&["100"], &["200"], &[]), 200);
@@ -261,30 +267,31 @@ mod tests {
     }
 
     #[test]
-    fn a_topic_that_says_nothing_asks_for_no_more_replicas_than_there_are_brokers() {
+    fn default_replication_factor_does_not_exceed_the_broker_count() {
         let command_line = command_line("127.0.0.1", 9092, &[]);
         for (count, replicas) in [(1, 1), (2, 1), (3, 3), (5, 3)] {
-            let wanted = wanted(count, BTreeMap::new());
+            let desired = desired(count, BTreeMap::new());
             let cluster_id = Some("c3Rvcm0tb2YtYnJva2Vycw");
             let settings =
-                of_broker(Path::new("data"), 1, cluster_id, &wanted, [], &command_line).unwrap();
+                broker_settings(Path::new("data"), 1, cluster_id, &desired, [], &command_line)
+                    .unwrap();
             assert_eq!(settings.broker.default_replication_factor, replicas, "of {count}");
         }
     }
 
     #[test]
-    fn further_brokers_listen_on_the_ports_that_follow() {
+    fn additional_brokers_listen_on_consecutive_ports() {
         let command_line = command_line("0.0.0.0", 9092, &[]);
-        let of = |id| -> Settings {
-            let wanted = wanted(3, BTreeMap::new());
+        let settings_of = |id| -> Settings {
+            let desired = desired(3, BTreeMap::new());
             let cluster_id = Some("c3Rvcm0tb2YtYnJva2Vycw");
-            of_broker(Path::new("data"), id, cluster_id, &wanted, [], &command_line).unwrap()
+            broker_settings(Path::new("data"), id, cluster_id, &desired, [], &command_line).unwrap()
         };
-        let third = of(3).broker;
+        let third = settings_of(3).broker;
         assert_eq!((third.node_id, third.listeners[0].port), (3, 9094));
         assert_eq!(third.http_listener, "127.0.0.1:9646");
         assert_eq!(third.log_dir, "data/brokers/3");
-        assert_eq!(of(1).broker.log_dir, "data");
+        assert_eq!(settings_of(1).broker.log_dir, "data");
         let voters = third.controller_quorum_voters;
         let ports: Vec<(i32, u16)> = voters.iter().map(|voter| (voter.id, voter.port)).collect();
         assert_eq!(ports, [(1, 9092), (2, 9093), (3, 9094)]);

@@ -2,14 +2,14 @@
 
 use std::io::{BufRead, BufReader, Read};
 
-use crate::cluster::{Orders, read_all};
-use crate::process::{Shell, Up, ended, eventually, klamm};
+use crate::cluster::{BackgroundProducer, count_records};
+use crate::process::{Shell, Up, eventually, klamm, wait_for_exit};
 
 const CLUSTER: &str = "apiVersion: klamm.io/v1alpha1\nkind: Cluster\nmetadata: {name: demo}\n\
                        spec: {replicas: 1, storage: {size: 1Gi}}\n";
 
 #[test]
-fn records_come_back_as_they_were_sent() {
+fn records_round_trip_with_every_codec() {
     let up = Up::with(CLUSTER);
     up.ok("topic create t -p 3 -c retention.ms=3600000");
     for codec in ["none", "gzip", "snappy", "lz4", "zstd"] {
@@ -19,7 +19,7 @@ fn records_come_back_as_they_were_sent() {
     let text = up.ok("consume t -e -f %k=%s;%T;%h\\n");
     let mut lines: Vec<_> = text.lines().collect();
     lines.sort_unstable();
-    let sent = |what: &str| format!("{what};1700000000000;origin=test");
+    let sent = |record: &str| format!("{record};1700000000000;origin=test");
     let mut expected: Vec<_> =
         ["none", "gzip", "snappy", "lz4", "zstd"].map(|codec| sent(&format!("k1={codec}"))).into();
     expected.extend(std::iter::repeat_n(sent("k2=two"), 5));
@@ -38,14 +38,14 @@ fn a_topic_is_copied_with_keys_headers_and_timestamps() {
     let help = up.ok("produce --help").replace("klamm ", "");
     let line = help.split('`').find(|text| text.contains(" | ")).expect("it says how");
     let (from, to) = line.split_once(" | ").expect("it was looked for");
-    let json = ended(up.begin(&from.replace('A', "a"))).out;
+    let json = wait_for_exit(up.spawn(&from.replace('A', "a"))).out;
     up.ok_with(&to.replace('B', "b"), &json);
     assert_eq!(json.lines().count(), 2, "{json}");
     assert_eq!(up.ok("consume b -e -o json"), json.replace("\"topic\":\"a\"", "\"topic\":\"b\""));
 }
 
 #[test]
-fn a_topic_of_small_batches_takes_as_many_records_as_any_in_their_order() {
+fn small_max_message_bytes_keeps_all_records_in_order() {
     let up = Up::with(CLUSTER);
     up.ok("topic create t -p 1 -c max.message.bytes=2000");
     let lines: String = (0..5_000).map(|n| format!("{n}\n")).collect();
@@ -54,12 +54,12 @@ fn a_topic_of_small_batches_takes_as_many_records_as_any_in_their_order() {
 }
 
 #[test]
-fn partitions_that_are_added_are_read_by_whoever_reads_the_topic() {
+fn added_partitions_are_picked_up_by_running_consumers() {
     let up = Up::with(CLUSTER);
     up.ok("topic create t -p 1");
     up.ok_with("produce t", "old\n");
     let readers = ["consume t --from beginning -c 2", "consume t -g shop -c 2"].map(|line| {
-        let mut child = up.begin(line);
+        let mut child = up.spawn(line);
         let mut out = BufReader::new(child.stdout.take().expect("it is piped"));
         let mut first = String::new();
         out.read_line(&mut first).expect("it is text");
@@ -69,27 +69,27 @@ fn partitions_that_are_added_are_read_by_whoever_reads_the_topic() {
     up.ok("topic add-partitions t --to 2");
     up.ok_with("produce t -p 1", "new\n");
     for (child, mut out) in readers {
-        let said = ended(child);
+        let output = wait_for_exit(child);
         let mut rest = String::new();
         out.read_to_string(&mut rest).expect("it is text");
-        assert_eq!((said.code, rest.as_str()), (0, "new\n"), "{said:?}");
+        assert_eq!((output.code, rest.as_str()), (0, "new\n"), "{output:?}");
     }
 }
 
 #[test]
-fn a_member_that_stops_at_the_end_does_so_while_records_come() {
+fn exit_at_end_stops_a_member_while_records_arrive() {
     let up = Up::with(CLUSTER);
     up.ok("topic create orders -p 3");
-    let orders = Orders::begin(&up);
-    eventually("some orders are there", || read_all(&up) > 100);
-    let said = ended(up.begin("consume orders -g shop -e"));
-    assert_eq!(said.code, 0, "{said:?}");
-    assert!(said.out.lines().count() > 100, "{said:?}");
-    orders.end();
+    let producer = BackgroundProducer::start(&up);
+    eventually("some orders are there", || count_records(&up) > 100);
+    let output = wait_for_exit(up.spawn("consume orders -g shop -e"));
+    assert_eq!(output.code, 0, "{output:?}");
+    assert!(output.out.lines().count() > 100, "{output:?}");
+    producer.finish();
 }
 
 #[test]
-fn records_that_could_not_be_written_are_not_committed() {
+fn records_that_could_not_be_printed_are_not_committed() {
     let up = Up::with(CLUSTER);
     up.ok("topic create t");
     let lines: String = (0..500).map(|n| format!("{n}\n")).collect();
@@ -101,7 +101,7 @@ fn records_that_could_not_be_written_are_not_committed() {
 }
 
 #[test]
-fn reading_begins_where_it_is_told() {
+fn consume_starts_at_the_given_position() {
     let up = Up::with(CLUSTER);
     up.ok("topic create t");
     for n in 0..5 {
@@ -118,17 +118,20 @@ fn reading_begins_where_it_is_told() {
         assert_eq!(out.trim(), first, "--from {from}");
     }
     assert_eq!(up.ok("consume t -e --from end"), "");
-    let said = up.run("consume t --from 99 -c 1 --timeout 1s");
-    assert_eq!(said.code, 1, "{said:?}");
-    assert!(said.err.contains("OFFSET_OUT_OF_RANGE") && said.err.contains("hint:"), "{said:?}");
+    let output = up.run("consume t --from 99 -c 1 --timeout 1s");
+    assert_eq!(output.code, 1, "{output:?}");
+    assert!(
+        output.err.contains("OFFSET_OUT_OF_RANGE") && output.err.contains("hint:"),
+        "{output:?}"
+    );
 }
 
 #[test]
-fn a_group_goes_on_where_it_left_and_can_be_moved() {
+fn group_resumes_from_its_offsets_and_can_be_reset() {
     let up = Up::with(CLUSTER);
     up.ok("topic create t -p 3");
-    let orders: String = (0..30).map(|n| format!("{n}:order\n")).collect();
-    up.ok_with("produce t -K :", &orders);
+    let input: String = (0..30).map(|n| format!("{n}:order\n")).collect();
+    up.ok_with("produce t -K :", &input);
     assert_eq!(up.ok("consume t -g shop -c 10").lines().count(), 10);
     assert_eq!(up.ok("consume t -g shop -e").lines().count(), 20);
     assert_eq!(up.ok("consume t -g shop -e"), "");
@@ -170,7 +173,7 @@ fn topics_are_listed_described_changed_and_deleted() {
 }
 
 #[test]
-fn a_mistake_is_said_with_a_hint_and_its_exit_code() {
+fn errors_have_a_hint_and_the_right_exit_code() {
     let up = Up::with(CLUSTER);
     let unknown = up.run("topic create t -c retension.ms=5");
     assert_eq!(unknown.code, 2, "{unknown:?}");
@@ -178,10 +181,10 @@ fn a_mistake_is_said_with_a_hint_and_its_exit_code() {
     let missing = up.run("consume nothing");
     assert_eq!(missing.code, 1);
     assert!(missing.err.starts_with("error: topic nothing does not exist\nhint: "), "{missing:?}");
-    let nobody =
+    let unreachable =
         klamm(up.dir.path()).args(["topic", "list", "-b", "127.0.0.1:1"]).output().unwrap();
-    assert_eq!(nobody.status.code(), Some(1));
-    let err = String::from_utf8(nobody.stderr).unwrap();
+    assert_eq!(unreachable.status.code(), Some(1));
+    let err = String::from_utf8(unreachable.stderr).unwrap();
     assert!(err.contains("cannot connect to 127.0.0.1:1") && err.contains("klamm up"), "{err}");
     let usage = klamm(up.dir.path()).args(["consume", "t", "-o", "beginning"]).output().unwrap();
     assert_eq!(usage.status.code(), Some(2));
@@ -189,7 +192,7 @@ fn a_mistake_is_said_with_a_hint_and_its_exit_code() {
 
 #[test]
 fn the_version_names_the_commit() {
-    let said = klamm(std::path::Path::new(".")).arg("--version").output().unwrap();
-    let said = String::from_utf8(said.stdout).unwrap();
-    assert!(said.starts_with(concat!("klamm ", env!("CARGO_PKG_VERSION"), " (")), "{said}");
+    let output = klamm(std::path::Path::new(".")).arg("--version").output().unwrap();
+    let output = String::from_utf8(output.stdout).unwrap();
+    assert!(output.starts_with(concat!("klamm ", env!("CARGO_PKG_VERSION"), " (")), "{output}");
 }

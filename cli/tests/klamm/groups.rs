@@ -1,21 +1,21 @@
 //! A queue that a ConsumerGroup declares, and `klamm group` on it.
 
-use crate::process::{ONE, Shell, Up, eventually, write};
+use crate::process::{ONE_BROKER, Shell, Up, eventually, write};
 
 fn yaml(spec: &str) -> String {
     let head = "apiVersion: klamm.io/v1alpha1\nkind: ConsumerGroup\nmetadata: {name: mailers}";
-    format!("{ONE}\n---\n{head}\nspec: {{clusterRef: {{name: demo}}, {spec}}}\n")
+    format!("{ONE_BROKER}\n---\n{head}\nspec: {{clusterRef: {{name: demo}}, {spec}}}\n")
 }
 
 #[test]
 fn a_declared_queue_is_validated_configured_and_reset() {
     let up = Up::with(&yaml("queue: {lockDuration: 1h}"));
-    let shows = |command: &str, text: &str| {
+    let wait_for_output = |command: &str, text: &str| {
         let words = || up.run(command).out.split_whitespace().collect::<Vec<_>>().join(" ");
         eventually(text, || words().contains(text));
     };
     let status = "get consumergroups -o json";
-    shows(status, "group.share.max.record.lock.duration.ms = 60000");
+    wait_for_output(status, "group.share.max.record.lock.duration.ms = 60000");
 
     up.ok("topic create jobs -p 1");
     up.ok_with("produce jobs", "a\nb\nc\n");
@@ -24,20 +24,23 @@ fn a_declared_queue_is_validated_configured_and_reset() {
         &up.file(),
         &yaml(&format!("queue: {{deliveryLimit: 3, deadLetterTopic: dlq.jobs}}, {reset}")),
     );
-    shows(status, "topic dlq.jobs does not exist");
-    shows("group list", "mailers Empty 0 2 share");
+    wait_for_output(status, "topic dlq.jobs does not exist");
+    wait_for_output("group list", "mailers Empty 0 2 share");
     up.ok("topic create dlq.jobs -c errors.deadletterqueue.group.enable=true");
-    shows(status, "\"Observed\"");
+    wait_for_output(status, "\"Observed\"");
 
     up.ok("group alter mailers -c share.delivery.count.limit=9 -c share.session.timeout.ms=50000");
-    shows("group describe mailers", "share.delivery.count.limit=3 share.session.timeout.ms=50000");
+    wait_for_output(
+        "group describe mailers",
+        "share.delivery.count.limit=3 share.session.timeout.ms=50000",
+    );
     up.ok("group reset mailers --to beginning");
-    shows("group describe mailers", "START END LAG jobs 0 0 3 3");
+    wait_for_output("group describe mailers", "START END LAG jobs 0 0 3 3");
 }
 
 #[test]
 fn offsets_are_shifted_copied_and_deleted_by_partition() {
-    let up = Up::with(ONE);
+    let up = Up::with(ONE_BROKER);
     let words = |command: &str| up.ok(command).split_whitespace().collect::<Vec<_>>().join(" ");
     up.ok("topic create jobs -p 2");
     up.ok_with("produce jobs -p 0", "a\nb\nc\n");
@@ -62,7 +65,7 @@ fn offsets_are_shifted_copied_and_deleted_by_partition() {
 
 #[test]
 fn broker_settings_are_shown_and_changed() {
-    let up = Up::with(ONE);
+    let up = Up::with(ONE_BROKER);
     up.ok("cluster config -c log.retention.ms=86400001");
     eventually("it is shown", || up.ok("cluster config").contains("86400001"));
     assert!(up.run("cluster config -c node.id=5").err.contains("only read at startup"));
@@ -72,7 +75,7 @@ fn broker_settings_are_shown_and_changed() {
 
 #[test]
 fn pending_dead_letters_are_shown_and_not_deleted_by_accident() {
-    let up = Up::with(ONE);
+    let up = Up::with(ONE_BROKER);
     up.ok("topic create jobs -p 1");
     up.ok_with("produce jobs", "a\nb\n");
     up.ok("group alter workers -c errors.deadletterqueue.topic.name=dlq.missing");
@@ -85,8 +88,8 @@ fn pending_dead_letters_are_shown_and_not_deleted_by_accident() {
     ));
     assert!(up.ok("group describe workers").contains("2 dead letter(s) are not written yet"));
     for command in ["group delete workers", "topic delete jobs"] {
-        let refused = up.run(command);
-        assert!(refused.err.contains("2 dead letter(s)"), "{command}: {}", refused.err);
+        let rejected = up.run(command);
+        assert!(rejected.err.contains("2 dead letter(s)"), "{command}: {}", rejected.err);
     }
     up.ok("group delete workers --discard-dead-letters");
     up.ok("topic delete jobs");
@@ -94,7 +97,7 @@ fn pending_dead_letters_are_shown_and_not_deleted_by_accident() {
 
 #[test]
 fn a_repeated_shift_shows_its_first_result_and_offsets_are_copied_to_a_new_group() {
-    let up = Up::with(ONE);
+    let up = Up::with(ONE_BROKER);
     up.ok("topic create jobs -p 2");
     up.ok_with("produce jobs -p 0", "a\nb\nc\nd\n");
     up.ok("group reset old --create --topic jobs -p 0 --to end");

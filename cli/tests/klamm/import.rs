@@ -2,11 +2,11 @@
 
 use crds::Resource;
 
-use crate::process::{Said, klamm, write};
+use crate::process::{CommandOutput, klamm, write};
 
 const STRIMZI: &str = include_str!("strimzi.yaml");
 
-fn import(text: &str, flags: &[&str]) -> Said {
+fn import(text: &str, flags: &[&str]) -> CommandOutput {
     let dir = tempfile::tempdir().expect("a directory");
     write(&dir.path().join("in.yaml"), text);
     klamm(dir.path())
@@ -19,13 +19,13 @@ fn import(text: &str, flags: &[&str]) -> Said {
 
 #[test]
 fn resources_are_converted_and_every_other_field_is_listed() {
-    let said = import(STRIMZI, &[]);
-    assert_eq!(said.code, 0, "{said:?}");
+    let output = import(STRIMZI, &[]);
+    assert_eq!(output.code, 0, "{output:?}");
     let parsed: Vec<Resource> =
-        crds::parse(&said.out, "output").into_iter().map(|it| it.expect("valid")).collect();
+        crds::parse(&output.out, "output").into_iter().map(|it| it.expect("valid")).collect();
     let [Resource::Cluster(cluster), Resource::Topic(topic), Resource::User(user)] = &parsed[..]
     else {
-        panic!("{said:?}")
+        panic!("{output:?}")
     };
     let (size, class) = cluster.spec.storage_of(Some("data"));
     assert_eq!(
@@ -40,7 +40,7 @@ fn resources_are_converted_and_every_other_field_is_listed() {
     assert!(user.spec.acls[0].deny && user.spec.acls[0].prefix);
 
     let mut listed: Vec<&str> =
-        said.err.lines().filter_map(|line| line.split(": ").nth(2)).collect();
+        output.err.lines().filter_map(|line| line.split(": ").nth(2)).collect();
     listed.sort_unstable();
     assert_eq!(
         listed,
@@ -55,7 +55,7 @@ fn resources_are_converted_and_every_other_field_is_listed() {
             "the whole resource was not carried over",
         ]
     );
-    assert!(!format!("{said:?}").contains("hunter2"));
+    assert!(!format!("{output:?}").contains("hunter2"));
     assert_eq!(import(STRIMZI, &["--strict"]).code, 1);
 }
 
@@ -68,8 +68,8 @@ fn input_that_cannot_be_converted_is_named() {
         (STRIMZI.replace("partitions: 12", "partitions: many"), "spec.partitions"),
         (STRIMZI.replace("KafkaNodePool", "Other"), "none of its KafkaNodePools"),
     ] {
-        let said = import(&text, &[]);
-        assert!(said.code == 1 && said.err.contains(expected), "{said:?}");
+        let output = import(&text, &[]);
+        assert!(output.code == 1 && output.err.contains(expected), "{output:?}");
     }
 }
 
@@ -93,11 +93,11 @@ fn the_namespace_and_cluster_name_can_be_changed_and_node_ports_keep_their_addre
             + &pool("kafka-controller")
             + &pool(&"x".repeat(60));
     assert!(import(&text, &[]).err.contains("set --name"));
-    let said = import(&text, &["--name", "first", "--namespace", "new"]);
-    assert!(said.err.contains("metadata.name: not usable in pod names"), "{}", said.err);
-    let parsed: Vec<_> = crds::parse(&said.out, "").into_iter().map(Result::unwrap).collect();
+    let output = import(&text, &["--name", "first", "--namespace", "new"]);
+    assert!(output.err.contains("metadata.name: not usable in pod names"), "{}", output.err);
+    let parsed: Vec<_> = crds::parse(&output.out, "").into_iter().map(Result::unwrap).collect();
     let [Resource::Cluster(cluster), Resource::Topic(topic)] = parsed.as_slice() else {
-        panic!("{}", said.out);
+        panic!("{}", output.out);
     };
     let keys: Vec<_> = parsed.iter().map(|it| it.key().to_string()).collect();
     assert_eq!(keys, ["Cluster new/first", "Topic new/orders"]);

@@ -1,6 +1,6 @@
 //! Input as people save, pipe and type it.
 
-use crate::process::{Background, ONE, Shell, Up, klamm, write};
+use crate::process::{Background, ONE_BROKER, Shell, Up, klamm, write};
 
 #[test]
 fn manifests_are_read_from_pipes() {
@@ -8,7 +8,8 @@ fn manifests_are_read_from_pipes() {
     for file in ["/dev/stdin", "-"] {
         let dir = tempfile::tempdir().unwrap();
         let line = ["up", "--listen", "127.0.0.1:0", "--http", "off", "-f", file];
-        let up = Background::start(klamm(dir.path()).args(line), &format!("{ONE}---\n{topic}"));
+        let up =
+            Background::start(klamm(dir.path()).args(line), &format!("{ONE_BROKER}---\n{topic}"));
         up.wait_for("Topic default/t Created");
         let delete = |input| {
             Background::start(klamm(dir.path()).args(["delete", "-f", file]), input).wait_for("\n")
@@ -20,17 +21,17 @@ fn manifests_are_read_from_pipes() {
 
 #[test]
 fn a_json_line_that_is_not_a_record_stops_the_producer_at_its_line_number() {
-    let up = Up::with(ONE);
+    let up = Up::with(ONE_BROKER);
     let input =
         "{\"key\":\"k\",\"ts\":7,\"payload\":\"kcat\"}\n\n{\"id\":1}\n{\"value\":\"late\"}\n";
-    let said = up.run_with("produce t --json", input);
-    assert_eq!(said.code, 1, "{said:?}");
+    let output = up.run_with("produce t --json", input);
+    assert_eq!(output.code, 1, "{output:?}");
     for text in [
         "topic t did not exist and was created",
         "standard input, line 3: ",
         "sent before the error: 1",
     ] {
-        assert!(said.err.contains(text), "{said:?}");
+        assert!(output.err.contains(text), "{output:?}");
     }
     assert_eq!(up.ok("consume t -e -f %k=%s@%T;"), "k=kcat@7;");
     assert_eq!(up.run_with("produce t", "x").err, "");
@@ -38,7 +39,7 @@ fn a_json_line_that_is_not_a_record_stops_the_producer_at_its_line_number() {
 
 #[test]
 fn files_from_windows_give_the_same_records() {
-    let up = Up::with(ONE);
+    let up = Up::with(ONE_BROKER);
     let text = "\u{feff}anna:tea\r\nbjörn:milk\r\n";
     write(&up.dir.path().join("utf8"), text);
     write(
@@ -53,8 +54,8 @@ fn files_from_windows_give_the_same_records() {
 }
 
 #[test]
-fn the_spellings_of_rpk_work() {
-    let up = Up::with(ONE);
+fn rpk_command_aliases_work() {
+    let up = Up::with(ONE_BROKER);
     up.ok_with(&format!("topic produce t --brokers {}", up.bootstrap), "a\nb\n");
     assert_eq!(up.ok("topic consume t -e -n 1"), "a\n");
     assert!(up.ok("cluster info").contains("1 of 1 up"));
@@ -62,7 +63,7 @@ fn the_spellings_of_rpk_work() {
 
 #[test]
 fn a_group_id_cannot_control_the_terminal() {
-    let up = Up::with(ONE);
+    let up = Up::with(ONE_BROKER);
     up.ok_with("produce t", "a\n");
     up.ok("consume t -e -g a\x1b[2J\nb");
     assert!(up.ok("group describe a\x1b[2J\nb").starts_with("group a [2J b: Empty"));
@@ -72,7 +73,7 @@ fn a_group_id_cannot_control_the_terminal() {
 #[test]
 #[cfg(target_os = "linux")]
 fn deleting_an_internal_topic_asks_on_a_terminal_and_warns_in_a_script() {
-    let up = Up::with(ONE);
+    let up = Up::with(ONE_BROKER);
     up.ok_with("produce t", "a\n");
     up.ok("consume t -e -g shop");
     let mut terminal = std::process::Command::new("script");
@@ -80,9 +81,12 @@ fn deleting_an_internal_topic_asks_on_a_terminal_and_warns_in_a_script() {
     terminal.args(["-qc", &line, "/dev/null"]).env("PROGRAM", up.command("").get_program());
     Background::start(&mut terminal, "no\n").wait_for("cancelled");
     assert!(up.ok("group list").contains("shop"));
-    let said = up.run("topic delete __consumer_offsets");
-    assert_eq!(said.out, "deleted __consumer_offsets\n");
-    assert!(said.err.starts_with("warning: __consumer_offsets is an internal topic"), "{said:?}");
+    let output = up.run("topic delete __consumer_offsets");
+    assert_eq!(output.out, "deleted __consumer_offsets\n");
+    assert!(
+        output.err.starts_with("warning: __consumer_offsets is an internal topic"),
+        "{output:?}"
+    );
 }
 
 #[test]

@@ -1,8 +1,10 @@
 //! The program as a person uses it: real processes, real sockets, files that are edited.
 
 mod broker;
+mod broker_processes;
 mod cluster;
 mod commands;
+mod diagnostics;
 mod groups;
 mod import;
 mod input;
@@ -11,11 +13,9 @@ mod operations;
 mod outages;
 mod plugin;
 mod process;
-mod processes;
 mod proxies;
 mod repair;
 mod schemas;
-mod seeing;
 mod settings;
 mod tasks;
 mod transactions;

@@ -1,89 +1,90 @@
 //! What operating a cluster takes beside its daily life: a lost quorum, the end of an upgrade, settings.
 
-use crate::cluster::{Orders, all_in_sync, create_orders, json, read_all};
-use crate::process::{ONE, Shell, Up, eventually};
-use crate::processes::Processes;
+use crate::broker_processes::BrokerProcesses;
+use crate::cluster::{BackgroundProducer, all_in_sync, count_records, create_orders, json};
+use crate::process::{ONE_BROKER, Shell, Up, eventually};
 
 #[test]
-fn a_cluster_whose_majority_has_lost_its_disks_goes_on_from_the_one_that_is_left() {
-    let mut all = Processes::start();
-    create_orders(&all, 3);
-    let orders = Orders::begin(&all);
-    eventually("some orders are there", || read_all(&all) > 100);
-    let sent = orders.end();
-    (1..=3).for_each(|id| all.kill(id));
-    [2, 3].into_iter().for_each(|id| all.wipe(id));
-    (1..=3).for_each(|id| all.start_one(id));
+fn cluster_recovers_from_one_broker_after_the_majority_lost_its_disks() {
+    let mut cluster = BrokerProcesses::start();
+    create_orders(&cluster, 3);
+    let producer = BackgroundProducer::start(&cluster);
+    eventually("some orders are there", || count_records(&cluster) > 100);
+    let sent = producer.finish();
+    (1..=3).for_each(|id| cluster.kill(id));
+    [2, 3].into_iter().for_each(|id| cluster.wipe(id));
+    (1..=3).for_each(|id| cluster.start_broker(id));
     eventually("they say what is to be done", || {
-        let said = all.run("cluster status");
-        said.code == 1 && said.err.contains("hint: reattach the original disks")
+        let output = cluster.run("cluster status");
+        output.code == 1 && output.err.contains("hint: reattach the original disks")
     });
-    let said = all.run("cluster status").err;
-    assert!(said.contains("(nodes 2, 3)") && said.contains("stop node 1"), "{said}");
-    assert_eq!(all.run("cluster brokers").code, 1, "nothing is served");
+    let output = cluster.run("cluster status").err;
+    assert!(output.contains("(nodes 2, 3)") && output.contains("stop node 1"), "{output}");
+    assert_eq!(cluster.run("cluster brokers").code, 1, "nothing is served");
     // As the hint says.
-    let recover = format!("cluster recover --data-dir {}", all.data(1).display());
-    let in_use = all.run(&recover);
+    let recover = format!("cluster recover --data-dir {}", cluster.data_dir(1).display());
+    let in_use = cluster.run(&recover);
     assert!(in_use.code == 1 && in_use.err.contains("is in use by another klamm"), "{in_use:?}");
-    all.kill(1);
-    let nobodys = all.run("cluster recover --data-dir data-9 --accept-data-loss");
-    assert!(nobodys.code == 1 && nobodys.err.contains("no meta.properties"), "{nobodys:?}");
-    let asked = all.run(&recover);
-    assert_eq!(asked.code, 1, "{asked:?}");
-    assert!(asked.err.contains("nothing was changed\nhint: "), "{asked:?}");
-    assert!(asked.out.contains("6, all complete on this broker"), "{asked:?}");
-    let found = json(&all, &format!("{recover} --accept-data-loss -o json"));
-    assert_eq!((&found["broker"], &found["recoveries"]), (&1.into(), &0.into()));
-    assert_eq!(found["voters"], serde_json::json!([1, 2, 3]));
+    cluster.kill(1);
+    let empty_dir = cluster.run("cluster recover --data-dir data-9 --accept-data-loss");
+    assert!(empty_dir.code == 1 && empty_dir.err.contains("no meta.properties"), "{empty_dir:?}");
+    let unconfirmed = cluster.run(&recover);
+    assert_eq!(unconfirmed.code, 1, "{unconfirmed:?}");
+    assert!(unconfirmed.err.contains("nothing was changed\nhint: "), "{unconfirmed:?}");
+    assert!(unconfirmed.out.contains("6, all complete on this broker"), "{unconfirmed:?}");
+    let info = json(&cluster, &format!("{recover} --accept-data-loss -o json"));
+    assert_eq!((&info["broker"], &info["recoveries"]), (&1.into(), &0.into()));
+    assert_eq!(info["voters"], serde_json::json!([1, 2, 3]));
     // The others still run, and join by themselves.
-    all.start_one(1);
-    all.all_serve();
-    eventually("all replicas are copied again", || all_in_sync(&all));
-    assert_eq!(read_all(&all), sent, "nothing that was acknowledged is lost");
-    let more = Orders::begin(&all);
+    cluster.start_broker(1);
+    cluster.wait_until_serving();
+    eventually("all replicas are copied again", || all_in_sync(&cluster));
+    assert_eq!(count_records(&cluster), sent, "nothing that was acknowledged is lost");
+    let more = BackgroundProducer::start(&cluster);
     eventually("all vote again", || {
-        let brokers = json(&all, "cluster brokers -o json");
+        let brokers = json(&cluster, "cluster brokers -o json");
         let brokers = brokers.as_array().expect("a list");
         brokers.len() == 3 && brokers.iter().all(|it| it["voter"] == true)
     });
-    let more = more.end();
-    assert_eq!(read_all(&all), sent + more);
+    let more = more.finish();
+    assert_eq!(count_records(&cluster), sent + more);
     // And another one can be missed.
-    all.kill(1);
-    eventually("another one leads", || json(&all, "cluster status -o json")["brokersUp"] == 2);
-    assert_eq!(read_all(&all), sent + more);
+    cluster.kill(1);
+    eventually("another one leads", || json(&cluster, "cluster status -o json")["brokersUp"] == 2);
+    assert_eq!(count_records(&cluster), sent + more);
 }
 
 /// As a person edits the file.
-fn declare(up: &Up, replicas: u8) {
+fn set_replicas(up: &Up, replicas: u8) {
     crate::process::write(
         &up.file(),
-        &ONE.replace("replicas: 1", &format!("replicas: {replicas}")),
+        &ONE_BROKER.replace("replicas: 1", &format!("replicas: {replicas}")),
     );
 }
 
 /// Whether so many brokers are up and all of them vote, and nobody else does.
-fn runs_with(up: &Up, count: usize) -> bool {
+fn has_voters(up: &Up, count: usize) -> bool {
     let brokers = up.run("cluster brokers -o json").out;
     let brokers: serde_json::Value = serde_json::from_str(&brokers).unwrap_or_default();
-    let is_whole = |it: &serde_json::Value| it["state"] == "up" && it["voter"] == true;
-    brokers.as_array().is_some_and(|all| all.len() == count && all.iter().all(is_whole))
+    let is_healthy_voter = |it: &serde_json::Value| it["state"] == "up" && it["voter"] == true;
+    brokers.as_array().is_some_and(|list| list.len() == count && list.iter().all(is_healthy_voter))
 }
 
 #[test]
-fn a_laptops_cluster_grows_and_shrinks_under_load() {
-    let up = Up::with_brokers(3, ONE);
+fn local_cluster_scales_up_and_down_under_load() {
+    let up = Up::with_brokers(3, ONE_BROKER);
     up.ok("topic create orders single -p 3 -r 1");
-    let orders = Orders::begin(&up);
-    eventually("some orders are there", || read_all(&up) > 100);
-    declare(&up, 3);
-    eventually("three brokers vote", || runs_with(&up, 3));
+    let producer = BackgroundProducer::start(&up);
+    eventually("some orders are there", || count_records(&up) > 100);
+    set_replicas(&up, 3);
+    eventually("three brokers vote", || has_voters(&up, 3));
     up.ok("topic set-replicas orders --to 3 --wait --within 60s");
     eventually("all replicas are in sync", || all_in_sync(&up));
-    declare(&up, 1);
+    set_replicas(&up, 1);
     eventually("it says what is in the way", || {
-        let said = up.run("get cluster").out;
-        said.contains("brokers 2, 3 are being drained") && said.contains("klamm topic set-replicas")
+        let output = up.run("get cluster").out;
+        output.contains("brokers 2, 3 are being drained")
+            && output.contains("klamm topic set-replicas")
     });
     let doctor = up.run("doctor --watch 0s -o json").out;
     assert!(
@@ -91,24 +92,24 @@ fn a_laptops_cluster_grows_and_shrinks_under_load() {
         "{doctor}"
     );
     // Thought better of it.
-    declare(&up, 3);
+    set_replicas(&up, 3);
     let drains = || json(&up, "cluster brokers -o json");
     eventually("nobody is drained", || {
-        drains().as_array().is_some_and(|all| all.iter().all(|it| it["drain"] == "none"))
+        drains().as_array().is_some_and(|list| list.iter().all(|it| it["drain"] == "none"))
     });
-    declare(&up, 1);
+    set_replicas(&up, 1);
     up.ok("topic set-replicas orders --to 1");
-    eventually("one broker is left", || runs_with(&up, 1));
-    assert_eq!(orders.end(), read_all(&up), "no error, and nothing lost");
+    eventually("one broker is left", || has_voters(&up, 1));
+    assert_eq!(producer.finish(), count_records(&up), "no error, and nothing lost");
     let up = up.restart();
-    eventually("it comes back alone", || runs_with(&up, 1));
-    declare(&up, 3);
-    eventually("and grows again", || runs_with(&up, 3));
+    eventually("it comes back alone", || has_voters(&up, 1));
+    set_replicas(&up, 3);
+    eventually("and grows again", || has_voters(&up, 3));
 }
 
 #[test]
 fn a_level_is_finalized_and_lowered_again() {
-    let up = Up::with(ONE);
+    let up = Up::with(ONE_BROKER);
     let level = || json(&up, "cluster features -o json")[0]["finalized"].clone();
     assert_eq!(level(), 5, "a new cluster has the newest");
     let features = up.ok("cluster features");
@@ -118,8 +119,8 @@ fn a_level_is_finalized_and_lowered_again() {
     );
     let refused = up.run("cluster finalize --level 1");
     assert!(refused.code == 1 && refused.err.contains("hint: request a downgrade"), "{refused:?}");
-    let dry = up.ok("cluster finalize --level 1 --downgrade --dry-run");
-    assert!(dry.contains("would go from level 5 to 1"), "{dry}");
+    let dry_run = up.ok("cluster finalize --level 1 --downgrade --dry-run");
+    assert!(dry_run.contains("would go from level 5 to 1"), "{dry_run}");
     assert_eq!(level(), 5, "nothing has changed");
     up.ok("cluster finalize --level 1 --downgrade");
     assert_eq!(level(), 1);
@@ -128,8 +129,8 @@ fn a_level_is_finalized_and_lowered_again() {
         drain.code == 1 && drain.err.contains("then run `klamm cluster finalize`"),
         "{drain:?}"
     );
-    let done = up.ok("cluster finalize");
-    assert!(done.contains("went from level 1 to 5"), "{done}");
+    let finalized = up.ok("cluster finalize");
+    assert!(finalized.contains("went from level 1 to 5"), "{finalized}");
     assert!(up.ok("cluster finalize").contains("already finalized at level 5"));
     let unknown = up.run("cluster finalize --feature no.such.feature");
     assert!(
@@ -139,16 +140,16 @@ fn a_level_is_finalized_and_lowered_again() {
 }
 
 #[test]
-fn settings_are_checked_before_they_are_set() {
-    let up = Up::with(ONE);
+fn validate_config_reports_invalid_settings() {
+    let up = Up::with(ONE_BROKER);
     let good = "cluster validate-config topic -c retention.ms=5 -c cleanup.policy=compact";
     assert_eq!(up.ok(good).trim(), "the settings are valid");
     let bad = up.run("cluster validate-config topic -c retension.ms=5 -c segment.bytes=few");
     assert_eq!(bad.code, 1, "{bad:?}");
     assert!(bad.out.contains("did you mean retention.ms?"), "{bad:?}");
     assert!(bad.err.contains("2 of 2 settings are invalid"), "{bad:?}");
-    let of_broker = up.run("cluster validate-config broker -c num.partitions=0 -o json");
-    assert!(of_broker.code == 1 && of_broker.out.contains("\"key\": \"num.partitions\""));
+    let broker_result = up.run("cluster validate-config broker -c num.partitions=0 -o json");
+    assert!(broker_result.code == 1 && broker_result.out.contains("\"key\": \"num.partitions\""));
     crate::process::write(&up.dir.path().join("t.properties"), "retention.ms = 7\n");
     assert_eq!(up.run("cluster validate-config topic --file t.properties").code, 0);
     assert_eq!(up.run("cluster validate-config topic").code, 2, "there is nothing to check");

@@ -3,11 +3,11 @@
 use std::path::Path;
 use std::time::Duration;
 
-use crate::process::{Background, ONE, Ports, Shell, Up, klamm, signal};
+use crate::process::{Background, ONE_BROKER, Ports, Shell, Up, klamm, signal};
 
 #[test]
 fn a_consumer_continues_after_the_machine_was_suspended() {
-    let up = Up::with(ONE);
+    let up = Up::with(ONE_BROKER);
     up.ok_with("produce t", "before\n");
     let consumer = Background::start(&mut up.command("consume t -g shop --timeout 3s"), "");
     consumer.wait_for("before");
@@ -24,7 +24,7 @@ fn a_consumer_continues_after_the_machine_was_suspended() {
 }
 
 /// Cuts the last batch of each non-empty log of `topic`, and restarts the broker.
-fn damage(mut up: Up, topic: &str) -> Up {
+fn corrupt_logs(mut up: Up, topic: &str) -> Up {
     up.stop();
     let entries = |dir: &Path| dir.read_dir().expect("it is a directory").flatten();
     for partition in entries(&up.dir.path().join(".klamm/demo")) {
@@ -40,51 +40,51 @@ fn damage(mut up: Up, topic: &str) -> Up {
 
 #[test]
 fn doctor_names_an_unreadable_partition() {
-    let up = Up::with(ONE);
+    let up = Up::with(ONE_BROKER);
     up.ok_with("produce orders", "a\n");
-    let up = damage(up, "orders");
-    let said = up.run("doctor --watch 0s");
-    assert_eq!(said.code, 1, "{said:?}");
-    assert!(said.out.starts_with("now ") && said.out.contains(": orders-0\n"), "{said:?}");
-    assert!(said.out.contains("`klamm repair log "), "{said:?}");
-    let said = up.run("doctor log .klamm/demo/orders-0");
-    assert!(said.err.contains("`klamm repair log .klamm/demo/orders-0`"), "{said:?}");
+    let up = corrupt_logs(up, "orders");
+    let output = up.run("doctor --watch 0s");
+    assert_eq!(output.code, 1, "{output:?}");
+    assert!(output.out.starts_with("now ") && output.out.contains(": orders-0\n"), "{output:?}");
+    assert!(output.out.contains("`klamm repair log "), "{output:?}");
+    let output = up.run("doctor log .klamm/demo/orders-0");
+    assert!(output.err.contains("`klamm repair log .klamm/demo/orders-0`"), "{output:?}");
 }
 
 /// By default a producer retries for longer than this test waits.
 #[test]
-fn a_refused_producer_reports_the_cause_and_keeps_to_its_timeout() {
-    let up = Up::with(ONE);
+fn rejected_producer_reports_the_cause_and_respects_its_timeout() {
+    let up = Up::with(ONE_BROKER);
     up.ok_with("produce orders", "a\n");
-    let up = damage(up, "orders");
-    let said = Background::start(&mut up.command("produce orders --timeout 5s"), "b\n")
+    let up = corrupt_logs(up, "orders");
+    let output = Background::start(&mut up.command("produce orders --timeout 5s"), "b\n")
         .wait_for("\nerror: ");
-    assert!(said.starts_with("warning: retrying: orders-0: "), "{said}");
+    assert!(output.starts_with("warning: retrying: orders-0: "), "{output}");
 }
 
 /// The rebalance timeout is longer than this test waits.
 #[test]
-fn a_member_without_a_coordinator_reports_the_cause_and_keeps_to_its_timeout() {
-    let up = Up::with(ONE);
+fn member_without_a_coordinator_reports_the_cause_and_respects_its_timeout() {
+    let up = Up::with(ONE_BROKER);
     up.ok_with("produce orders", "a\n");
     up.ok("consume orders -g shop -e");
-    let up = damage(up, "__consumer_offsets");
-    let said = Background::start(&mut up.command("consume orders -g shop -e --timeout 5s"), "")
+    let up = corrupt_logs(up, "__consumer_offsets");
+    let output = Background::start(&mut up.command("consume orders -g shop -e --timeout 5s"), "")
         .wait_for("\nerror: ");
-    assert!(said.starts_with("warning: retrying: ") && said.contains("group shop"), "{said}");
+    assert!(output.starts_with("warning: retrying: ") && output.contains("group shop"), "{output}");
     let doctor = up.run("doctor --watch 0s");
     assert!(doctor.code == 1 && doctor.out.contains("__consumer_offsets"), "{doctor:?}");
 }
 
 #[test]
 fn a_graceful_stop_is_not_logged_as_a_lost_heartbeat() {
-    let (dir, ports) = (tempfile::tempdir().unwrap(), Ports::take(3));
+    let (dir, ports) = (tempfile::tempdir().unwrap(), Ports::reserve(3));
     let address = |id: u16| format!("127.0.0.1:{}", ports.first + id - 1);
     let mut up = klamm(dir.path());
     up.args(["up", "--listen", &address(1), "--http", "off", "-f", "-"]);
     up.args(["--set", "broker.session.timeout.ms=10000"]);
     up.env("KLAMM_LOG", "warn,broker::controller::sessions=debug");
-    let up = Background::start(&mut up, &ONE.replace("replicas: 1", "replicas: 3"));
+    let up = Background::start(&mut up, &ONE_BROKER.replace("replicas: 1", "replicas: 3"));
     up.wait_for("listening on");
     let run = |line: &str| klamm(dir.path()).args(line.split(' ')).output().unwrap().stdout;
     let status = run(&format!("cluster status -o json -b {}", address(1)));

@@ -9,10 +9,10 @@ use std::sync::mpsc::{Receiver, channel};
 use std::time::{Duration, Instant};
 
 /// How long a test waits for something that should happen within a second; the machine may be busy.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A Cluster with one broker.
-pub(crate) const ONE: &str = "apiVersion: klamm.io/v1alpha1\nkind: Cluster\nmetadata: {name: demo}\n\
+pub(crate) const ONE_BROKER: &str = "apiVersion: klamm.io/v1alpha1\nkind: Cluster\nmetadata: {name: demo}\n\
                               spec: {replicas: 1, storage: {size: 1Gi}}\n";
 
 /// A folder, and the `klamm up` that runs in it.
@@ -27,13 +27,13 @@ pub(crate) struct Up {
 
 /// What a command said.
 #[derive(Debug)]
-pub(crate) struct Said {
+pub(crate) struct CommandOutput {
     pub(crate) code: i32,
     pub(crate) out: String,
     pub(crate) err: String,
 }
 
-impl From<Output> for Said {
+impl From<Output> for CommandOutput {
     fn from(output: Output) -> Self {
         let text = |bytes| String::from_utf8(bytes).expect("klamm writes UTF-8");
         Self {
@@ -60,47 +60,47 @@ pub(crate) fn klamm(dir: &Path) -> Command {
 /// takes others as long as the last one of their ten is held.
 pub(crate) struct Ports {
     pub(crate) first: u16,
-    _last: TcpListener,
+    _guard: TcpListener,
 }
 
 impl Ports {
-    pub(crate) fn take(count: u16) -> Self {
+    pub(crate) fn reserve(count: u16) -> Self {
         assert!(count < 10, "the last of ten is held");
         let bind = |port| TcpListener::bind(("127.0.0.1", port)).ok();
         let start = 20_000 + u16::try_from(std::process::id() % 1_000).expect("below 1000") * 10;
-        let mut tens = (start..32_000).step_by(10);
-        let found = tens.find_map(|first| {
+        let mut blocks = (start..32_000).step_by(10);
+        let block = blocks.find_map(|first| {
             let last = bind(first + 9)?;
             (first..first + count).all(|port| bind(port).is_some()).then_some((first, last))
         });
-        let (first, last) = found.expect("some ports are free");
-        Self { first, _last: last }
+        let (first, last) = block.expect("some ports are free");
+        Self { first, _guard: last }
     }
 }
 
 /// Sends a signal to a process.
 pub(crate) fn signal(child: &Child, name: &str) {
-    let told = Command::new("sh")
+    let status = Command::new("sh")
         .args(["-c", r#"kill "$@""#, "sh"])
         .args([&format!("-{name}"), &child.id().to_string()])
         .status();
-    assert!(told.expect("there is a kill").success());
+    assert!(status.expect("there is a kill").success());
 }
 
 /// Waits until something holds.
-pub(crate) fn eventually(what: &str, holds: impl Fn() -> bool) {
+pub(crate) fn eventually(description: &str, condition: impl Fn() -> bool) {
     #[expect(clippy::disallowed_methods, reason = "a test waits for another process")]
-    let until = Instant::now() + PATIENCE;
-    while !holds() {
+    let deadline = Instant::now() + TIMEOUT;
+    while !condition() {
         #[expect(clippy::disallowed_methods, reason = "a test waits for another process")]
         let now = Instant::now();
-        assert!(now < until, "not within {PATIENCE:?}: {what}");
+        assert!(now < deadline, "not within {TIMEOUT:?}: {description}");
         std::thread::sleep(Duration::from_millis(100));
     }
 }
 
 /// Waits until a command ends by itself. What it writes meanwhile must fit into a pipe.
-pub(crate) fn ended(child: Child) -> Said {
+pub(crate) fn wait_for_exit(child: Child) -> CommandOutput {
     let child = RefCell::new(child);
     eventually("it ends", || child.borrow_mut().try_wait().expect("it is our child").is_some());
     child.into_inner().wait_with_output().expect("it is our child").into()
@@ -120,11 +120,11 @@ fn spawn(dir: &Path, listen: &str, arguments: &[&str]) -> (Child, Receiver<Strin
         .spawn()
         .expect("klamm starts");
     let stdout = BufReader::new(child.stdout.take().expect("it is piped"));
-    let (send, lines) = channel();
+    let (lines_tx, lines) = channel();
     #[expect(clippy::disallowed_methods, reason = "reads the pipe so that it never fills up")]
     std::thread::spawn(move || {
         for line in stdout.lines().map_while(Result::ok) {
-            if send.send(line).is_err() {
+            if lines_tx.send(line).is_err() {
                 return;
             }
         }
@@ -149,7 +149,7 @@ impl Up {
     pub(crate) fn with_registry(count: u16, yaml: &str, registry: u16) -> Self {
         let dir = tempfile::tempdir().expect("there is room for a folder");
         write(&dir.path().join("orders.yaml"), yaml);
-        let ports = Ports::take(count);
+        let ports = Ports::reserve(count);
         Self::start(dir, &format!("127.0.0.1:{}", ports.first), Some(ports), registry)
     }
 
@@ -171,7 +171,7 @@ impl Up {
     /// Waits until a line with `text` is said.
     pub(crate) fn wait_for(&self, text: &str) -> String {
         loop {
-            let line = self.lines.recv_timeout(PATIENCE);
+            let line = self.lines.recv_timeout(TIMEOUT);
             let line = line.unwrap_or_else(|_| panic!("nobody said {text:?}"));
             if line.contains(text) {
                 return line;
@@ -214,20 +214,20 @@ pub(crate) trait Shell {
     fn command(&self, line: &str) -> Command;
 
     /// Begins a command; its standard input is the caller's to write.
-    fn begin(&self, line: &str) -> Child {
+    fn spawn(&self, line: &str) -> Child {
         let mut command = self.command(line);
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         command.spawn().expect("klamm starts")
     }
 
     /// Runs a command.
-    fn run(&self, line: &str) -> Said {
+    fn run(&self, line: &str) -> CommandOutput {
         self.run_with(line, "")
     }
 
     /// Runs a command with this standard input.
-    fn run_with(&self, line: &str, input: &str) -> Said {
-        let mut child = self.begin(line);
+    fn run_with(&self, line: &str, input: &str) -> CommandOutput {
+        let mut child = self.spawn(line);
         let mut stdin = child.stdin.take().expect("it is piped");
         // A command that does not read its input may have ended.
         let _ = stdin.write_all(input.as_bytes());
@@ -242,9 +242,9 @@ pub(crate) trait Shell {
 
     /// As [`Shell::ok`], with this standard input.
     fn ok_with(&self, line: &str, input: &str) -> String {
-        let said = self.run_with(line, input);
-        assert_eq!(said.code, 0, "klamm {line}: {said:?}");
-        said.out
+        let output = self.run_with(line, input);
+        assert_eq!(output.code, 0, "klamm {line}: {output:?}");
+        output.out
     }
 }
 

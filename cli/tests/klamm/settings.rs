@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use crate::process::{Background, Ports, Said, klamm, write};
+use crate::process::{Background, CommandOutput, Ports, klamm, write};
 
 /// A broker that reads its settings from a pipe, and listens on `port` and the next port.
 fn broker(dir: &Path, port: u16) -> Command {
@@ -22,7 +22,7 @@ fn broker(dir: &Path, port: u16) -> Command {
 
 #[test]
 fn a_node_whose_controller_is_elsewhere_does_not_form_its_own_cluster() {
-    let (dir, ports) = (tempfile::tempdir().unwrap(), Ports::take(2));
+    let (dir, ports) = (tempfile::tempdir().unwrap(), Ports::reserve(2));
     for (roles, host) in [("broker", "127.0.0.1"), ("broker,controller", "127.0.0.2")] {
         let file = format!(
             "process.roles={roles}\ncontroller.quorum.bootstrap.servers={host}:{}",
@@ -36,8 +36,8 @@ fn a_node_whose_controller_is_elsewhere_does_not_form_its_own_cluster() {
 }
 
 #[test]
-fn a_kafka_file_starts_a_broker_and_ignored_settings_are_named() {
-    let (dir, ports) = (tempfile::tempdir().unwrap(), Ports::take(2));
+fn a_kafka_file_starts_a_broker_and_ignored_settings_are_logged() {
+    let (dir, ports) = (tempfile::tempdir().unwrap(), Ports::reserve(2));
     // In upper case, the name goes through the resolver.
     let file = format!(
         "\u{feff}controller.quorum.bootstrap.servers=LOCALHOST:{}\r\nadvertised.listeners=PLAINTEXT://127.0.0.1:0\r\n\
@@ -48,7 +48,9 @@ fn a_kafka_file_starts_a_broker_and_ignored_settings_are_named() {
     assert!(node.wait_for("listening on").contains("ignoring num.io.threads"));
     let address = format!("127.0.0.1:{}", ports.first);
     let run = |line: &str| {
-        Said::from(klamm(dir.path()).args(line.split(' ')).args(["-b", &address]).output().unwrap())
+        CommandOutput::from(
+            klamm(dir.path()).args(line.split(' ')).args(["-b", &address]).output().unwrap(),
+        )
     };
     assert!(run("get clusters").out.contains(&address), "the bound port is advertised");
     assert!(
@@ -58,12 +60,12 @@ fn a_kafka_file_starts_a_broker_and_ignored_settings_are_named() {
 }
 
 #[test]
-fn kafka_variables_are_read_on_request_and_otherwise_named() {
+fn kafka_variables_are_read_with_the_flag_and_otherwise_logged() {
     for (flag, data, warning) in [
         (None, "klamm-data", "ignoring KAFKA_LOG_DIRS: "),
         (Some("--kafka-env"), "compose", "ignoring KAFKA_HEAP_OPTS: "),
     ] {
-        let (dir, ports) = (tempfile::tempdir().unwrap(), Ports::take(2));
+        let (dir, ports) = (tempfile::tempdir().unwrap(), Ports::reserve(2));
         let variables = [
             ("KAFKA_LOG_DIRS", "compose"),
             ("KAFKA_HEAP_OPTS", "-Xmx1G"),
@@ -79,7 +81,7 @@ fn kafka_variables_are_read_on_request_and_otherwise_named() {
 
 #[test]
 fn a_kafka_data_directory_is_recognized() {
-    let (dir, ports) = (tempfile::tempdir().unwrap(), Ports::take(2));
+    let (dir, ports) = (tempfile::tempdir().unwrap(), Ports::reserve(2));
     write(&dir.path().join("meta.properties"), "#\ncluster.id=x\nnode.id=1\nversion=1\n");
     let node = Background::start(&mut broker(dir.path(), ports.first), "log.dirs=.");
     assert!(node.wait_for("hint: ").contains("Apache Kafka data directory"));

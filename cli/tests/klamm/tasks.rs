@@ -3,11 +3,14 @@
 use std::io::Write;
 
 use crate::cluster::json;
-use crate::process::{Background, ONE, Ports, Said, Shell, Up, ended, eventually, klamm, signal};
+use crate::process::{
+    Background, CommandOutput, ONE_BROKER, Ports, Shell, Up, eventually, klamm, signal,
+    wait_for_exit,
+};
 
 #[test]
 fn topics_are_selected_by_pattern() {
-    let up = Up::with(ONE);
+    let up = Up::with(ONE_BROKER);
     up.ok("topic create a-1 a-2 xa-1");
     for topic in ["a-1", "a-2", "xa-1"] {
         up.ok_with(&format!("produce {topic}"), topic);
@@ -34,11 +37,11 @@ fn topics_are_selected_by_pattern() {
 
 #[test]
 fn the_default_profile_applies_unless_a_cluster_is_named() {
-    let up = Up::with(ONE);
+    let up = Up::with(ONE_BROKER);
     up.ok("topic create orders");
     let run = |line: &str| {
         let mut command = klamm(up.dir.path());
-        Said::from(
+        CommandOutput::from(
             command.args(line.split(' ')).env("XDG_CONFIG_HOME", up.dir.path()).output().unwrap(),
         )
     };
@@ -49,8 +52,8 @@ fn the_default_profile_applies_unless_a_cluster_is_named() {
     assert!(run("topic list").out.contains("orders"));
     assert_eq!(run("profile use secure").code, 0);
     assert_ne!(run("topic list --timeout 1s").code, 0, "the listener has no TLS");
-    for named in ["--profile plain", &format!("-b {}", up.bootstrap)] {
-        assert!(run(&format!("topic list {named}")).out.contains("orders"), "{named}");
+    for flag in ["--profile plain", &format!("-b {}", up.bootstrap)] {
+        assert!(run(&format!("topic list {flag}")).out.contains("orders"), "{flag}");
     }
     assert!(run("profile list").out.contains("yes"));
     assert!(run("profile delete secure").out.contains("there is no default profile"));
@@ -58,21 +61,21 @@ fn the_default_profile_applies_unless_a_cluster_is_named() {
 
 #[test]
 fn a_transaction_has_all_records_or_none() {
-    let up = Up::with(ONE);
+    let up = Up::with(ONE_BROKER);
     up.ok("topic create orders -p 3 -c max.message.bytes=2000");
     let produce = "produce orders -K : --transactional-id loader";
     up.ok_with(produce, "");
     let failed = up.run_with(produce, &format!("a:aborted\nb:aborted\nc:{}\n", "x".repeat(3000)));
     assert!(failed.code == 1 && failed.err.contains("not committed"), "{failed:?}");
 
-    let mut interrupted = up.begin(produce);
+    let mut interrupted = up.spawn(produce);
     let mut input = interrupted.stdin.take().unwrap();
     input.write_all(b"a:interrupted\n").unwrap();
     eventually("it is written", || {
         up.ok("consume orders -e --uncommitted").contains("interrupted")
     });
     signal(&interrupted, "INT");
-    assert_eq!(ended(interrupted).code, 1);
+    assert_eq!(wait_for_exit(interrupted).code, 1);
 
     // More than one batch of the topic's size.
     up.ok_with(produce, &String::from_iter((0..1000).map(|key| format!("{key}:kept\n"))));
@@ -81,7 +84,7 @@ fn a_transaction_has_all_records_or_none() {
 
 #[test]
 fn the_log_level_of_a_running_broker_changes() {
-    let (dir, ports) = (tempfile::tempdir().unwrap(), Ports::take(1));
+    let (dir, ports) = (tempfile::tempdir().unwrap(), Ports::reserve(1));
     let address = format!("127.0.0.1:{}", ports.first);
     let listeners = format!("listeners=PLAINTEXT://{address}");
     let arguments = ["broker", "--set", &listeners, "--set", "klamm.http.listener="];
@@ -89,7 +92,7 @@ fn the_log_level_of_a_running_broker_changes() {
     assert!(!broker.wait_for("listening on").contains("TRACE"));
     let run = |line: &str| {
         let mut command = klamm(dir.path());
-        Said::from(
+        CommandOutput::from(
             command
                 .args(["cluster", "log-level", "-b", &address])
                 .args(line.split(' '))
@@ -98,8 +101,8 @@ fn the_log_level_of_a_running_broker_changes() {
         )
     };
     let level = || {
-        let all: Vec<serde_json::Value> = serde_json::from_str(&run("-o json").out).unwrap();
-        all.into_iter().find(|it| it["logger"] == "broker.server").unwrap()["level"].clone()
+        let loggers: Vec<serde_json::Value> = serde_json::from_str(&run("-o json").out).unwrap();
+        loggers.into_iter().find(|it| it["logger"] == "broker.server").unwrap()["level"].clone()
     };
     assert_eq!(run("broker=trace").code, 0);
     assert_eq!(level(), "TRACE");
@@ -117,7 +120,7 @@ fn the_log_level_of_a_running_broker_changes() {
 
 #[test]
 fn each_broker_has_its_own_loggers() {
-    let up = Up::with_brokers(3, &ONE.replace("replicas: 1", "replicas: 3"));
+    let up = Up::with_brokers(3, &ONE_BROKER.replace("replicas: 1", "replicas: 3"));
     eventually("all brokers run", || {
         json(&up, "cluster brokers -o json").as_array().unwrap().len() == 3
     });

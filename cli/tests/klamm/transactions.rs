@@ -6,7 +6,7 @@ use world::World;
 use world::real::RealOptions;
 
 use crate::cluster::json;
-use crate::process::{ONE, Shell, Up, eventually};
+use crate::process::{ONE_BROKER, Shell, Up, eventually};
 
 /// Writes one record to `orders` in a transaction, and returns the producer id.
 fn write(up: &Up, commit: bool) -> Result<i64, client::Error> {
@@ -29,7 +29,7 @@ fn write(up: &Up, commit: bool) -> Result<i64, client::Error> {
 
 #[test]
 fn open_and_hanging_transactions_are_found_and_aborted() {
-    let up = Up::with(ONE);
+    let up = Up::with(ONE_BROKER);
     up.ok("topic create orders -p 1");
     assert!(up.run("txn describe billing").err.contains("no such transactional id"));
     let producer_id = write(&up, false).unwrap();
@@ -52,8 +52,8 @@ fn open_and_hanging_transactions_are_found_and_aborted() {
 }
 
 #[test]
-fn a_trailing_marker_is_no_lag() {
-    let up = Up::with(ONE);
+fn trailing_marker_does_not_count_as_lag() {
+    let up = Up::with(ONE_BROKER);
     up.ok("topic create orders -p 1");
     write(&up, true).unwrap();
     up.ok("consume orders -g shop -c 1");
@@ -67,7 +67,7 @@ fn a_trailing_marker_is_no_lag() {
 
 #[test]
 fn finalizing_an_upgrade_enables_transactions() {
-    let up = Up::with(ONE);
+    let up = Up::with(ONE_BROKER);
     up.ok("topic create orders -p 1");
     let disable = "cluster finalize --feature transaction.version --level 0 --downgrade";
     up.ok(disable);

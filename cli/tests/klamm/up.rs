@@ -37,7 +37,7 @@ fn an_edited_file_is_reconciled_and_data_survives_a_restart() {
 }
 
 #[test]
-fn what_vanishes_or_breaks_changes_nothing() {
+fn invalid_or_emptied_manifest_changes_nothing() {
     let up = Up::with(&yaml(&[("orders", 3)], ""));
     up.wait_for("Topic default/orders Created");
     up.ok_with("produce orders", "kept\n");
@@ -61,8 +61,8 @@ fn drift_is_corrected_and_get_shows_conditions() {
     up.ok("topic alter orders -c retention.ms=5");
     up.wait_for("Topic default/orders DriftCorrected");
     assert!(up.ok("topic describe orders").contains("3600000"));
-    let shown = up.ok("get");
-    assert!(shown.contains("CLUSTER") && shown.contains("DriftCorrected"), "{shown}");
+    let listing = up.ok("get");
+    assert!(listing.contains("CLUSTER") && listing.contains("DriftCorrected"), "{listing}");
     assert!(up.ok("get topics orders -o json").contains("\"topicId\""));
 }
 
@@ -90,12 +90,12 @@ fn a_reset_in_the_file_runs_once() {
 fn delete_follows_the_policy_and_the_document_stays_deleted() {
     let up = Up::with(&yaml(&[("orders", 2), ("other", 1)], ""));
     eventually("both topics are there", || partitions(&up, "other") == 1);
-    let only = up.dir.path().join("orders-only.yaml");
-    let (head, _) =
+    let topic_file = up.dir.path().join("orders-only.yaml");
+    let (topic_yaml, _) =
         yaml(&[("orders", 2)], "").split_once("---\n").map(|(_, t)| (t.to_owned(), ())).unwrap();
-    write(&only, &head);
-    let said = up.ok("delete -f orders-only.yaml");
-    assert!(said.contains("deleted Topic default/orders"), "{said}");
+    write(&topic_file, &topic_yaml);
+    let output = up.ok("delete -f orders-only.yaml");
+    assert!(output.contains("deleted Topic default/orders"), "{output}");
     assert_eq!(partitions(&up, "orders"), 0);
     std::thread::sleep(Duration::from_secs(2));
     assert_eq!(partitions(&up, "orders"), 0, "the file still declares it");
@@ -103,13 +103,13 @@ fn delete_follows_the_policy_and_the_document_stays_deleted() {
 }
 
 #[test]
-fn a_cluster_that_is_deleted_takes_the_topics_of_its_file_with_it() {
+fn deleting_a_cluster_also_deletes_the_topics_in_its_file() {
     let up = Up::with(&yaml(&[("orders", 2), ("other", 1)], ""));
     let ids = || up.ok("get topics -o json").matches("\"topicId\"").count();
     eventually("both topics are there", || ids() == 2);
-    let said = up.ok("delete -f orders.yaml");
+    let output = up.ok("delete -f orders.yaml");
     for key in ["Topic default/orders", "Topic default/other", "Cluster default/demo"] {
-        assert!(said.contains(&format!("deleted {key}\n")), "{said}");
+        assert!(output.contains(&format!("deleted {key}\n")), "{output}");
     }
     assert!(up.run("delete -f orders.yaml").err.contains("`klamm up` is not running"));
     let up = up.restart();
@@ -117,29 +117,31 @@ fn a_cluster_that_is_deleted_takes_the_topics_of_its_file_with_it() {
 }
 
 #[test]
-fn what_up_does_not_have_is_not_said_to_be_deleted() {
+fn deleting_an_unmanaged_resource_fails() {
     let up = Up::with(&yaml(&[], ""));
     up.ok("topic create by-hand -p 1");
     let text = yaml(&[("by-hand", 1)], "");
     let (_, topic) = text.split_once("---\n").expect("the Cluster comes first");
     write(&up.dir.path().join("by-hand.yaml"), topic);
-    let said = up.run("delete -f by-hand.yaml");
-    assert_eq!((said.code, said.out.as_str()), (1, ""), "{said:?}");
-    assert!(said.err.contains("does not manage Topic default/by-hand\nhint: "), "{said:?}");
+    let output = up.run("delete -f by-hand.yaml");
+    assert_eq!((output.code, output.out.as_str()), (1, ""), "{output:?}");
+    assert!(output.err.contains("does not manage Topic default/by-hand\nhint: "), "{output:?}");
     assert_eq!(partitions(&up, "by-hand"), 1);
 }
 
 #[test]
-fn three_brokers_are_one_cluster_that_comes_back() {
+fn three_broker_cluster_survives_a_restart() {
     let yaml = yaml(&[("orders", 3)], "").replace("replicas: 1", "replicas: 3");
     let yaml = yaml.replace("partitions: 3", "partitions: 3, replicas: 3");
     let mut up = Up::with_brokers(3, &yaml);
     up.wait_for("Topic default/orders Created");
     let in_sync = |up: &Up| {
-        let said = up.run("topic describe orders -o json").out;
-        let said: serde_json::Value = serde_json::from_str(&said).unwrap_or_default();
+        let output = up.run("topic describe orders -o json").out;
+        let output: serde_json::Value = serde_json::from_str(&output).unwrap_or_default();
         let isr = |partition: &serde_json::Value| partition["isr"].as_array().map_or(0, Vec::len);
-        said["partitions"].as_array().is_some_and(|all| all.iter().all(|one| isr(one) == 3))
+        output["partitions"]
+            .as_array()
+            .is_some_and(|list| list.iter().all(|partition| isr(partition) == 3))
     };
     eventually("all replicas are in sync", || in_sync(&up));
     up.ok_with("produce orders", "one\n");
@@ -149,32 +151,36 @@ fn three_brokers_are_one_cluster_that_comes_back() {
 }
 
 #[test]
-fn more_brokers_than_a_laptop_runs_are_said() {
+fn exceeding_the_local_broker_limit_is_reported() {
     let up = Up::with_brokers(5, &yaml(&[], "").replace("replicas: 1", "replicas: 9"));
     up.wait_for("NotEnoughBrokers");
     up.ok("topic list");
 }
 
 #[test]
-fn what_cannot_start_says_why() {
+fn startup_errors_name_their_cause() {
     let up = Up::with(&yaml(&[], ""));
     let start = |arguments: &[&str]| {
         let output = klamm(up.dir.path()).arg("up").args(arguments).output().unwrap();
         assert_eq!(output.status.code(), Some(1));
         String::from_utf8(output.stderr).unwrap()
     };
-    let taken = start(&["--listen", &up.bootstrap, "--http", "off", "--data-dir", "elsewhere"]);
-    assert!(taken.matches("cannot listen on").count() == 1 && taken.contains("hint:"), "{taken}");
+    let port_in_use =
+        start(&["--listen", &up.bootstrap, "--http", "off", "--data-dir", "elsewhere"]);
+    assert!(
+        port_in_use.matches("cannot listen on").count() == 1 && port_in_use.contains("hint:"),
+        "{port_in_use}"
+    );
     let locked = start(&["--listen", "127.0.0.1:0", "--http", "off", "-f", "orders.yaml"]);
     assert!(locked.contains("in use") && locked.contains("hint:"), "{locked}");
     write(
         &up.dir.path().join("wrong.yaml"),
         &yaml(&[("t", 1)], "").replace("partitions", "partition"),
     );
-    let wrong = start(&["-f", "wrong.yaml"]);
-    assert!(wrong.contains("wrong.yaml:") && wrong.contains("hint:"), "{wrong}");
-    let nowhere = start(&["-f", "nowhere.yaml"]);
-    assert!(nowhere.contains("cannot read nowhere.yaml"), "{nowhere}");
+    let invalid = start(&["-f", "wrong.yaml"]);
+    assert!(invalid.contains("wrong.yaml:") && invalid.contains("hint:"), "{invalid}");
+    let missing = start(&["-f", "nowhere.yaml"]);
+    assert!(missing.contains("cannot read nowhere.yaml"), "{missing}");
     let output = klamm(up.dir.path()).args(["broker", "--set", "log.dir.s=x"]).output().unwrap();
     let unknown = String::from_utf8(output.stderr).unwrap();
     assert!(unknown.contains("hint: did you mean log.dirs?"), "{unknown}");
@@ -187,8 +193,8 @@ fn a_rejected_edit_shows_in_the_status_and_in_doctor_until_it_is_corrected() {
     write(&up.file(), &yaml(&[("orders", 2)], ""));
     up.wait_for("warning: ");
     let up = up.restart();
-    let shown = up.ok("get topics");
-    assert!(shown.contains("False   InvalidSpec   spec.partitions"), "{shown}");
+    let listing = up.ok("get topics");
+    assert!(listing.contains("False   InvalidSpec   spec.partitions"), "{listing}");
     let doctor = up.run("doctor --watch 0s");
     assert!(
         doctor.code == 1 && doctor.out.contains("Topic default/orders: InvalidSpec"),

@@ -3,7 +3,7 @@
 use std::fs::read_to_string;
 use std::os::unix::fs::PermissionsExt as _;
 
-use crate::process::{Said, Shell, Up, eventually, write};
+use crate::process::{CommandOutput, Shell, Up, eventually, write};
 
 const SECRET: &str = ".klamm/demo/secrets/default/app";
 
@@ -24,7 +24,7 @@ fn user(authentication: &str, access: &str) -> String {
     )
 }
 
-fn run_as(up: &Up, file: &str, command: &str) -> Said {
+fn run_as(up: &Up, file: &str, command: &str) -> CommandOutput {
     up.run_with(&format!("{command} --timeout 2s --command-config {file}"), "record\n")
 }
 
@@ -33,14 +33,14 @@ fn lifecycle(type_: &str, secret_key: &str) {
     let up = Up::with_brokers(6, &(cluster(type_) + &user(&format!("type: {type_}"), producer)));
     up.wait_for("User default/app InSync");
     let dir = up.dir.path().join(SECRET);
-    let keep_settings = |name: &str| {
+    let save_settings = |name: &str| {
         write(
             &up.dir.path().join(name),
             &read_to_string(dir.join("client.properties")).expect("settings"),
         );
     };
     let works = |file: &str, command: &str| run_as(&up, file, command).code == 0;
-    keep_settings("first");
+    save_settings("first");
     assert!(works("first", "produce orders"));
     assert!(works(&format!("{SECRET}/librdkafka.properties"), "produce orders"));
     assert!(!works("first", "consume orders -e"), "a producer may not read");
@@ -48,13 +48,13 @@ fn lifecycle(type_: &str, secret_key: &str) {
 
     let secret = read_to_string(dir.join(secret_key)).expect("the credential");
     let secret = secret.lines().find(|line| !line.starts_with('-')).expect("a line");
-    let shown = up.ok("get -o json");
-    assert!(shown.contains("\"principal\"") && !shown.contains(secret), "{shown}");
+    let listing = up.ok("get -o json");
+    assert!(listing.contains("\"principal\"") && !listing.contains(secret), "{listing}");
 
     let rotated = user(&format!("type: {type_}, rotation: second"), consumer);
     write(&up.file(), &(cluster(type_) + &rotated));
     eventually("the old credential is refused", || !works("first", "topic list"));
-    keep_settings("second");
+    save_settings("second");
     assert_eq!(run_as(&up, "second", "consume orders -e").out, "record\nrecord\n");
     assert!(!works("second", "produce orders"), "the old ACLs are removed");
 
@@ -87,16 +87,16 @@ fn a_provided_password_is_checked_and_escaped() {
     eventually("the newline is reported", || up.ok("get users").contains("trailing newline"));
     write(&dir.join("password"), r#"a "b"; c\d=é"#);
     up.wait_for("User default/app InSync");
-    let said = run_as(&up, &format!("{SECRET}/client.properties"), "produce orders");
-    assert_eq!(said.code, 0, "{said:?}");
+    let output = run_as(&up, &format!("{SECRET}/client.properties"), "produce orders");
+    assert_eq!(output.code, 0, "{output:?}");
 }
 
 #[test]
 fn the_secured_sample_runs_on_three_brokers() {
     let up = Up::with_brokers(8, include_str!("../../../manifests/secure.yaml"));
     eventually("all is ready", || {
-        let shown = up.run("get").out;
-        shown.matches(" True ").count() == 4
+        let listing = up.run("get").out;
+        listing.matches(" True ").count() == 4
     });
     let settings = |user| format!(".klamm/secure/secrets/default/{user}/client.properties");
     up.ok_with(&format!("produce payments --command-config {}", settings("checkout")), "paid\n");
@@ -111,12 +111,12 @@ fn missing_tls_and_missing_rights_are_named() {
     up.wait_for("User default/app InSync");
     let settings = format!("{SECRET}/client.properties");
     for command in ["consume payments -e", "topic describe payments"] {
-        let said = run_as(&up, &settings, command);
-        assert!(said.err.contains("TOPIC_AUTHORIZATION_FAILED"), "{said:?}");
+        let output = run_as(&up, &settings, command);
+        assert!(output.err.contains("TOPIC_AUTHORIZATION_FAILED"), "{output:?}");
     }
     let text = read_to_string(up.dir.path().join(settings)).expect("settings");
     let servers =
         text.lines().find_map(|it| it.strip_prefix("bootstrap.servers=")).expect("an address");
-    let said = up.run(&format!("topic list --timeout 2s -b {servers}"));
-    assert!(said.err.contains("the listener uses TLS\nhint: connect with --tls"), "{said:?}");
+    let output = up.run(&format!("topic list --timeout 2s -b {servers}"));
+    assert!(output.err.contains("the listener uses TLS\nhint: connect with --tls"), "{output:?}");
 }

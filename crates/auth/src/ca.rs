@@ -134,22 +134,22 @@ mod tests {
     use crate::Certificate;
 
     #[test]
-    fn an_issued_certificate_is_read_back_in_any_layout() {
+    fn issued_certificate_parses_with_any_pem_whitespace() {
         let validity = Validity { not_before_ms: 1000, not_after_ms: 4_000_000_000_000 };
         let pem = issue(&create("test ca", validity).unwrap(), "a,OU=b", &[], validity)
             .unwrap()
             .certificate;
         for separator in ["\n", "\r\n", " ", "", "\n    "] {
-            let read =
+            let parsed =
                 Certificate::parse_pem(pem.replace('\n', separator).as_bytes()).unwrap().remove(0);
-            assert_eq!((&*read.subject, &*read.issuer), (r"CN=a\,OU\=b", "CN=test ca"));
-            assert_eq!(read.not_after_ms, validity.not_after_ms);
+            assert_eq!((&*parsed.subject, &*parsed.issuer), (r"CN=a\,OU\=b", "CN=test ca"));
+            assert_eq!(parsed.not_after_ms, validity.not_after_ms);
         }
         assert!(Certificate::parse_pem(format!("{pem}{}", &pem[..100]).as_bytes()).is_err());
     }
 
     #[test]
-    fn a_ca_from_elsewhere_can_issue_with_its_own_key() {
+    fn external_ca_issues_only_with_its_own_key() {
         let validity = Validity { not_before_ms: 0, not_after_ms: 1000 };
         let mut params = ca_params("corp", validity).unwrap();
         params

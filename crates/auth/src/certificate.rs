@@ -105,5 +105,5 @@ fn check_unencrypted(pem: &str) -> Result<(), Error> {
 
 pub(crate) fn decode(der: &[u8]) -> Result<x509_cert::Certificate, Error> {
     x509_cert::Certificate::from_der(der)
-        .map_err(|error| Error::new(error).about("invalid certificate"))
+        .map_err(|error| Error::new(error).context("invalid certificate"))
 }

@@ -113,7 +113,7 @@ impl fmt::Debug for ClientSecurity {
 
 impl ClientSecurity {
     /// Whether [`Self::from_properties`] reads this property.
-    pub fn reads(key: &str) -> bool {
+    pub fn is_known_property(key: &str) -> bool {
         TLS.iter().chain(SASL).chain([&PROTOCOL]).any(|names| names.contains(&key))
     }
 
@@ -135,14 +135,14 @@ impl ClientSecurity {
                 ));
             }
         };
-        for (is_used, group, what) in
+        for (is_used, group, layer) in
             [(has_tls, [TRUST, CHAIN, KEY], "TLS"), (has_sasl, [JAAS, USERNAME, TOKEN_URL], "SASL")]
         {
             if let Some((name, _)) =
                 group.into_iter().find_map(|names| properties.find(names)).filter(|_| !is_used)
             {
                 return Err(Error::new(format!(
-                    "{name} is set, but security.protocol={protocol} does not use {what}"
+                    "{name} is set, but security.protocol={protocol} does not use {layer}"
                 )));
             }
         }
@@ -243,7 +243,7 @@ impl Properties<'_> {
                         Some("true") => pair = pair.map(|it| form_encode(&it)),
                         Some("false") | None => {}
                         Some(_) => {
-                            return Err(Error::new("expected true or false").about(URLENCODE[0]));
+                            return Err(Error::new("expected true or false").context(URLENCODE[0]));
                         }
                     }
                     let pair = pair.join(":");
@@ -280,13 +280,13 @@ mod tests {
 
     #[test]
     fn client_credentials_are_url_encoded_on_request() {
-        let credentials = |encodes: &str| {
+        let credentials = |urlencode: &str| {
             let properties = [
                 (MECHANISM, "OAUTHBEARER"),
                 (TOKEN_URL, "http://localhost/token"),
                 (CLIENT_ID, "a:b"),
                 (CLIENT_SECRET, "c+d é"),
-                (URLENCODE, encodes),
+                (URLENCODE, urlencode),
             ];
             let properties = properties.map(|(names, it)| (names[0].to_owned(), it.to_owned()));
             let Login::Token(source) = Properties(&properties.into()).login()? else { panic!() };

@@ -42,7 +42,7 @@ impl Endpoint {
             .map(|uri| Self::Http(Box::new(uri), trust))
             .ok_or_else(|| {
                 Error::new("expected an https:, http: or file: URL without credentials")
-                    .about(setting)
+                    .context(setting)
             })
     }
 
@@ -59,20 +59,20 @@ impl Endpoint {
             }
             Self::Http(uri, trust) => tokio::select! {
                 biased;
-                result = Box::pin(follow(world, uri, trust.as_ref(), post)) => result,
+                result = Box::pin(follow_redirects(world, uri, trust.as_ref(), post)) => result,
                 () = world.clock.sleep(TIMEOUT) => Err(Error::new("no response within 5 s")),
             }
-            .map_err(|error| error.about(uri)),
+            .map_err(|error| error.context(uri)),
         }
     }
 }
 
-enum Answer {
+enum HttpResponse {
     Body(String),
     Redirect(String),
 }
 
-async fn follow(
+async fn follow_redirects(
     world: &World,
     uri: &Uri,
     trust: Option<&Source>,
@@ -81,15 +81,15 @@ async fn follow(
     let mut uri = uri.clone();
     for _ in 0..=REDIRECTS_MAX {
         match request(world, &uri, trust.cloned(), post.clone()).await? {
-            Answer::Body(body) => return Ok(body),
-            Answer::Redirect(location) => uri = redirected(&uri, &location)?,
+            HttpResponse::Body(body) => return Ok(body),
+            HttpResponse::Redirect(location) => uri = resolve_redirect(&uri, &location)?,
         }
     }
     Err(Error::new(format!("more than {REDIRECTS_MAX} redirects")))
 }
 
 /// Resolves a `Location` header. It must not lead from HTTPS to HTTP.
-fn redirected(from: &Uri, location: &str) -> Result<Uri, Error> {
+fn resolve_redirect(from: &Uri, location: &str) -> Result<Uri, Error> {
     let scheme = from.scheme_str().unwrap_or_default();
     let origin = format!("{scheme}://{}", from.authority().map_or("", |it| it.as_str()));
     let target = if location.starts_with("//") {
@@ -112,7 +112,7 @@ async fn request(
     uri: &Uri,
     trust: Option<Source>,
     post: Option<(String, String)>,
-) -> Result<Answer, Error> {
+) -> Result<HttpResponse, Error> {
     let is_get = post.is_none();
     let is_tls = uri.scheme_str() == Some("https");
     let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
@@ -143,7 +143,7 @@ async fn request(
         let status = response.status();
         let location = response.headers().get(LOCATION).and_then(|it| it.to_str().ok());
         if let Some(location) = location.filter(|_| is_get && status.is_redirection()) {
-            return Ok(Answer::Redirect(location.to_owned()));
+            return Ok(HttpResponse::Redirect(location.to_owned()));
         }
         let body =
             Limited::new(response.into_body(), BYTES_MAX).collect().await.map_err(Error::new)?;
@@ -151,7 +151,7 @@ async fn request(
         if !status.is_success() {
             return Err(Error::new(format!("HTTP status {status}{}", oauth_error(&body))));
         }
-        Ok(Answer::Body(body))
+        Ok(HttpResponse::Body(body))
     };
     tokio::select! {
         biased;
@@ -172,7 +172,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn redirects_resolve_and_keep_tls() {
+    fn redirects_resolve_and_never_downgrade_to_http() {
         let from = "https://idp:8443/realm/keys?a".parse().unwrap();
         for (location, expected) in [
             ("/certs", Some("https://idp:8443/certs")),
@@ -182,7 +182,7 @@ mod tests {
             ("http://cdn/keys", None),
             ("file:/keys", None),
         ] {
-            let target = redirected(&from, location).ok().map(|it| it.to_string());
+            let target = resolve_redirect(&from, location).ok().map(|it| it.to_string());
             assert_eq!(target.as_deref(), expected, "{location}");
         }
     }

@@ -33,7 +33,7 @@ impl Error {
 
     /// The same error, prefixed with what it is about.
     #[must_use]
-    pub fn about(self, subject: impl std::fmt::Display) -> Self {
+    pub fn context(self, subject: impl std::fmt::Display) -> Self {
         Self(format!("{subject}: {}", self.0))
     }
 }

@@ -39,10 +39,10 @@ impl PrincipalMapping {
         let syntax = Regex::new(syntax).map_err(Error::new)?;
         let (mut rules, mut rest) = (Vec::new(), text.trim());
         while !rest.is_empty() || rules.is_empty() {
-            let found = syntax.captures(rest).ok_or_else(|| {
+            let captures = syntax.captures(rest).ok_or_else(|| {
                 Error::new(format!("expected DEFAULT or RULE:pattern/replacement/[LU] at {rest:?}"))
             })?;
-            let part = |index, default| found.get(index).map_or(default, |part| part.as_str());
+            let part = |index, default| captures.get(index).map_or(default, |part| part.as_str());
             let pattern = part(1, "(?s)^.*");
             let parsed = Java::parse(pattern)
                 .map_err(|error| Error::new(format!("invalid pattern {pattern}: {error}")))?;
@@ -55,7 +55,7 @@ impl PrincipalMapping {
                     _ => str::to_owned,
                 },
             });
-            rest = &rest[found[0].len()..];
+            rest = &rest[captures[0].len()..];
         }
         Ok(Self(rules))
     }
@@ -67,17 +67,17 @@ impl PrincipalMapping {
 
     /// The user name for a subject, given as Java writes it and in its legacy form.
     pub fn map(&self, subject: &str, legacy_subject: &str) -> Result<UserName, Error> {
-        let failed = |cause: &str| {
+        let no_name_error = |cause: &str| {
             Error::new(format!(
                 "ssl.principal.mapping.rules gives no name for the subject {subject:?}{cause}"
             ))
         };
         let steps = &mut { STEPS_MAX };
         // A rule that cannot be decided must not be skipped, because a later one could give more rights.
-        let found =
+        let user =
             self.0.iter().find_map(|rule| rule.apply(subject, legacy_subject, steps).transpose());
-        let found = found.transpose().map_err(|error| failed(&format!(": {error}")))?;
-        found.filter(|it| !it.name.is_empty()).ok_or_else(|| failed(""))
+        let user = user.transpose().map_err(|error| no_name_error(&format!(": {error}")))?;
+        user.filter(|it| !it.name.is_empty()).ok_or_else(|| no_name_error(""))
     }
 }
 
@@ -94,10 +94,12 @@ impl Rule {
         // As in Kafka, the whole subject must match, but then every match in it is replaced.
         let replaced = match self.pattern.matches(subject, steps)? {
             None => None,
-            Some(captures) => match self.pattern.replace_all(subject, &self.escaped(), steps) {
-                Err(patterns::Error::Invalid(_)) => Some(self.legacy_name(subject, &captures)),
-                result => Some(result?),
-            },
+            Some(captures) => {
+                match self.pattern.replace_all(subject, &self.escaped_replacement(), steps) {
+                    Err(patterns::Error::Invalid(_)) => Some(self.legacy_name(subject, &captures)),
+                    result => Some(result?),
+                }
+            }
         };
         let name = replaced.map(|it| (self.case)(&it)).or_else(|| legacy.clone());
         Ok(name.map(|name| UserName {
@@ -107,7 +109,7 @@ impl Rule {
     }
 
     /// The replacement, in which Kafka takes a reference to a group that does not exist for text.
-    fn escaped(&self) -> String {
+    fn escaped_replacement(&self) -> String {
         let (mut out, mut rest) = (String::new(), self.replacement.chars().peekable());
         let group_count = self.pattern.group_count();
         while let Some(character) = rest.next() {
@@ -151,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn text_in_a_value_is_not_taken_for_an_attribute() {
+    fn text_in_a_value_is_not_parsed_as_an_attribute() {
         for subject in ["CN=bob,OU=x CN=admin", "CN=bob,EMAIL=CN=admin"] {
             assert_eq!(names("RULE:^.*CN=([a-z]*).*$/$1/,DEFAULT", subject), ["bob"]);
         }
@@ -167,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn rules_are_in_the_dialect_of_java() {
+    fn rules_use_java_regex_syntax() {
         for (rule, subject, expected) in [
             (r"RULE:^CN=([\w-.]+)$/$1/", "CN=a-b.c", &["a-b.c"][..]),
             (r"RULE:^CN=(\p{L}+)$/$1/", "CN=Zoë", &["Zoë"]),

@@ -41,7 +41,7 @@ impl Source {
     pub(crate) fn read_bytes(&self, disk: &dyn Disk) -> Result<Vec<u8>, Error> {
         match self {
             Self::Inline(_, text) => Ok(text.clone().into()),
-            Self::File(_, path) => read_file(disk, path).map_err(|error| error.about(self)),
+            Self::File(_, path) => read_file(disk, path).map_err(|error| error.context(self)),
         }
     }
 
@@ -49,7 +49,7 @@ impl Source {
     pub(crate) fn decode(&self, bytes: &[u8], store: Store<'_>) -> Result<String, Error> {
         match self {
             Self::Inline(_, text) => Ok(text.clone()),
-            Self::File(_, path) => decode(bytes, path, store).map_err(|error| error.about(self)),
+            Self::File(_, path) => decode(bytes, path, store).map_err(|error| error.context(self)),
         }
     }
 }

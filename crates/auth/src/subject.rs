@@ -90,7 +90,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_have_the_form_of_java() {
+    fn names_are_formatted_as_in_java() {
         for (input, expected, legacy) in [
             ("CN=a,O=b+OU=c", "CN=a,O=b+OU=c", "CN=a,O=b+OU=c"),
             ("OU=x CN=admin", r"OU=x CN\=admin", r"OU=x CN\=admin"),

@@ -11,34 +11,34 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use crc_fast::CrcAlgorithm;
-use world::bucket::{BucketError, Condition, Object, Upload, check_part};
+use world::bucket::{BucketError, Condition, Object, Upload, check_part_size};
 use world::clock::LocalFuture;
 use world::tasks::blocking;
 use world::{Bucket, OpenMode, Pool, World};
 
-const DRAFTS: &str = ".drafts";
-const LOCK: &str = ".lock";
+const STAGING_DIR: &str = ".drafts";
+const LOCK_FILE: &str = ".lock";
 /// Who holds the lock renames a file, or reads a small one: this is long.
-const LOCK_TRIES_MAX: u32 = 1000;
-const LOCK_PAUSE: Duration = Duration::from_millis(10);
+const LOCK_ATTEMPTS_MAX: u32 = 1000;
+const LOCK_RETRY_INTERVAL: Duration = Duration::from_millis(10);
 
 /// A folder in the place of a bucket.
 ///
 /// A request that is dropped goes on to its end: what it was to write may be there or not.
 #[derive(Clone)]
-pub struct Directory {
+pub struct DirectoryBucket {
     root: PathBuf,
     world: World,
 }
 
-impl Directory {
+impl DirectoryBucket {
     /// The folder `root`, which is made when something is written.
     pub fn new(root: impl Into<PathBuf>, world: World) -> Self {
         Self { root: root.into(), world }
     }
 
     /// Does `work` where it may block.
-    fn job<T: Send + 'static>(
+    fn run_blocking<T: Send + 'static>(
         &self,
         pool: Pool,
         work: impl FnOnce(&Self) -> Result<T, BucketError> + Send + 'static,
@@ -49,130 +49,136 @@ impl Directory {
     }
 
     /// Does `change` while nobody else changes anything.
-    async fn change(
+    async fn with_lock(
         &self,
-        change: impl Fn(&Self) -> Result<(), BucketError> + Clone + Send + 'static,
+        operation: impl Fn(&Self) -> Result<(), BucketError> + Clone + Send + 'static,
     ) -> Result<(), BucketError> {
-        for _ in 0..LOCK_TRIES_MAX {
-            let change = change.clone();
-            let changed = self.job(Pool::Files, move |this| {
-                this.world.disk.create_dir_all_synced(&this.root).map_err(failed)?;
-                match this.world.disk.lock(&this.root.join(LOCK)) {
-                    Ok(_lock) => change(this).map(|()| true),
+        for _ in 0..LOCK_ATTEMPTS_MAX {
+            let operation = operation.clone();
+            let attempt = self.run_blocking(Pool::Files, move |this| {
+                this.world.disk.create_dir_all_synced(&this.root).map_err(bucket_error)?;
+                match this.world.disk.lock(&this.root.join(LOCK_FILE)) {
+                    Ok(_lock) => operation(this).map(|()| true),
                     Err(error) if error.kind() == io::ErrorKind::WouldBlock => Ok(false),
-                    Err(error) => Err(failed(error)),
+                    Err(error) => Err(bucket_error(error)),
                 }
             });
-            if changed.await? {
+            if attempt.await? {
                 return Ok(());
             }
-            self.world.clock.sleep(LOCK_PAUSE).await;
+            self.world.clock.sleep(LOCK_RETRY_INTERVAL).await;
         }
-        let lock = self.root.join(LOCK);
+        let lock = self.root.join(LOCK_FILE);
         Err(BucketError::Unavailable(format!("timed out waiting for the lock {}", lock.display())))
     }
 
     fn path(&self, key: &str) -> Result<PathBuf, BucketError> {
-        let is_name = |part: &str| !part.is_empty() && !part.starts_with('.');
-        match key.split('/').all(is_name) {
+        let is_valid_segment = |part: &str| !part.is_empty() && !part.starts_with('.');
+        match key.split('/').all(is_valid_segment) {
             true => Ok(self.root.join(key)),
             false => Err(BucketError::Refused(format!("{key:?} is not a valid file name"))),
         }
     }
 
     /// A file that nobody else writes, for what will be `key`.
-    fn draft(&self, key: &str) -> PathBuf {
-        let (now_ms, number) = (self.world.clock.wall_ms(), self.world.dice.next_u64("draft"));
-        self.root.join(DRAFTS).join(format!("{key}.{now_ms}.{number:x}"))
+    fn new_staging_path(&self, key: &str) -> PathBuf {
+        let (now_ms, number) = (self.world.clock.wall_ms(), self.world.rng.next_u64("draft"));
+        self.root.join(STAGING_DIR).join(format!("{key}.{now_ms}.{number:x}"))
     }
 
-    fn write_draft(&self, draft: &Path, bytes: &[u8], offset: u64) -> io::Result<()> {
+    fn write_staged(&self, staged: &Path, bytes: &[u8], offset: u64) -> io::Result<()> {
         let disk = &self.world.disk;
         let mode = if offset == 0 { OpenMode::Create } else { OpenMode::Write };
         if offset == 0 {
             // What is above is there for good before anything relies on it; drafts may be lost.
             disk.create_dir_all_synced(&self.root)?;
-            disk.create_dir_all(draft.parent().unwrap_or(&self.root))?;
+            disk.create_dir_all(staged.parent().unwrap_or(&self.root))?;
         }
-        let file = disk.open(draft, mode)?;
+        let file = disk.open(staged, mode)?;
         file.write_all_at(&[IoSlice::new(bytes)], offset)?;
         file.sync_data()
     }
 
     /// Removes a draft, unless it is gone, or has become an object.
-    fn remove_draft(&self, draft: &Path) -> Result<(), BucketError> {
-        match self.world.disk.remove_file(draft) {
+    fn remove_staged(&self, staged: &Path) -> Result<(), BucketError> {
+        match self.world.disk.remove_file(staged) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-            removed => removed.map_err(failed),
+            result => result.map_err(bucket_error),
         }
     }
 
     /// Writes an object whole, by way of this draft; gives its tag.
     async fn write(
         &self,
-        draft: &Path,
+        staged: &Path,
         key: String,
         bytes: Bytes,
         condition: Condition,
     ) -> Result<String, BucketError> {
-        let path = draft.to_owned();
-        let writing = self.job(Pool::Files, move |this| {
-            this.write_draft(&path, &bytes, 0).map_err(failed)?;
-            Ok(tag_of(&bytes))
+        let path = staged.to_owned();
+        let write = self.run_blocking(Pool::Files, move |this| {
+            this.write_staged(&path, &bytes, 0).map_err(bucket_error)?;
+            Ok(etag_of(&bytes))
         });
-        let (tag, draft) = (writing.await?, draft.to_owned());
-        self.change(move |this| this.publish(&draft, &key, &condition)).await?;
-        Ok(tag)
+        let (etag, staged) = (write.await?, staged.to_owned());
+        self.with_lock(move |this| this.publish(&staged, &key, &condition)).await?;
+        Ok(etag)
     }
 
     /// Makes a draft the object, if it may be one.
-    fn publish(&self, draft: &Path, key: &str, condition: &Condition) -> Result<(), BucketError> {
+    fn publish(&self, staged: &Path, key: &str, condition: &Condition) -> Result<(), BucketError> {
         let (disk, path) = (&self.world.disk, self.path(key)?);
-        let holds = match condition {
+        let is_satisfied = match condition {
             Condition::None => true,
             Condition::Absent => !disk.exists(&path),
-            Condition::Tag(tag) => match disk.read(&path) {
-                Ok(found) => tag_of(&found) == *tag,
+            Condition::Tag(etag) => match disk.read(&path) {
+                Ok(current) => etag_of(&current) == *etag,
                 Err(error) if error.kind() == io::ErrorKind::NotFound => false,
-                Err(error) => return Err(failed(error)),
+                Err(error) => return Err(bucket_error(error)),
             },
         };
-        if !holds {
+        if !is_satisfied {
             return Err(BucketError::Conflict(key.to_owned()));
         }
-        let folder = path.parent().unwrap_or(&self.root);
-        disk.create_dir_all_synced(folder)
-            .and_then(|()| disk.rename(draft, &path))
-            .and_then(|()| disk.sync_dir(folder))
-            .map_err(|error| missing_or_failed(error, key))
+        let dir = path.parent().unwrap_or(&self.root);
+        disk.create_dir_all_synced(dir)
+            .and_then(|()| disk.rename(staged, &path))
+            .and_then(|()| disk.sync_dir(dir))
+            .map_err(|error| object_error(error, key))
     }
 
     /// Adds what is below `folder`, whose keys begin with `key`, to `found`, in the order of the keys.
-    fn walk(
+    fn collect_keys(
         &self,
-        folder: &Path,
-        key: &str,
-        query: &Query,
-        found: &mut Vec<String>,
+        dir: &Path,
+        dir_key: &str,
+        query: &ListQuery,
+        keys_found: &mut Vec<String>,
     ) -> io::Result<()> {
-        let entries = match self.world.disk.read_dir(folder) {
+        let entries = match self.world.disk.read_dir(dir) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
             entries => entries?,
         };
-        let shown = entries.iter().filter(|entry| !entry.name.starts_with('.'));
+        let visible = entries.iter().filter(|entry| !entry.name.starts_with('.'));
         let slash = |is_dir| if is_dir { "/" } else { "" };
-        let mut keys: Vec<String> =
-            shown.map(|entry| format!("{key}{}{}", entry.name, slash(entry.is_dir))).collect();
+        let mut keys: Vec<String> = visible
+            .map(|entry| format!("{dir_key}{}{}", entry.name, slash(entry.is_dir)))
+            .collect();
         keys.sort();
-        for below in keys {
-            if found.len() >= query.limit {
+        for child_key in keys {
+            if keys_found.len() >= query.limit {
                 break;
             }
-            match below.ends_with('/') {
-                true if query.may_be_below(&below) => {
-                    self.walk(&folder.join(&below[key.len()..]), &below, query, found)?;
+            match child_key.ends_with('/') {
+                true if query.may_match_under(&child_key) => {
+                    self.collect_keys(
+                        &dir.join(&child_key[dir_key.len()..]),
+                        &child_key,
+                        query,
+                        keys_found,
+                    )?;
                 }
-                false if query.wants(&below) => found.push(below),
+                false if query.matches(&child_key) => keys_found.push(child_key),
                 true | false => {}
             }
         }
@@ -181,31 +187,31 @@ impl Directory {
 }
 
 /// Which keys are looked for.
-struct Query {
+struct ListQuery {
     prefix: String,
     after: Option<String>,
     limit: usize,
 }
 
-impl Query {
-    fn wants(&self, key: &str) -> bool {
+impl ListQuery {
+    fn matches(&self, key: &str) -> bool {
         key.starts_with(&self.prefix) && self.after.as_deref().is_none_or(|after| key > after)
     }
 
     /// Whether a key that begins with `folder` could be wanted.
-    fn may_be_below(&self, folder: &str) -> bool {
-        let comes_after = |after: &str| folder > after || after.starts_with(folder);
-        (folder.starts_with(&self.prefix) || self.prefix.starts_with(folder))
-            && self.after.as_deref().is_none_or(comes_after)
+    fn may_match_under(&self, dir_key: &str) -> bool {
+        let is_after = |after: &str| dir_key > after || after.starts_with(dir_key);
+        (dir_key.starts_with(&self.prefix) || self.prefix.starts_with(dir_key))
+            && self.after.as_deref().is_none_or(is_after)
     }
 }
 
-fn tag_of(bytes: &[u8]) -> String {
+fn etag_of(bytes: &[u8]) -> String {
     format!("{:x}-{:016x}", bytes.len(), crc_fast::checksum(CrcAlgorithm::Crc64Nvme, bytes))
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "as map_err gives it")]
-fn failed(error: io::Error) -> BucketError {
+fn bucket_error(error: io::Error) -> BucketError {
     use io::ErrorKind::{NotADirectory, PermissionDenied, ReadOnlyFilesystem};
     match error.kind() {
         PermissionDenied | ReadOnlyFilesystem | NotADirectory => BucketError::Refused(format!(
@@ -216,16 +222,16 @@ fn failed(error: io::Error) -> BucketError {
     }
 }
 
-fn missing_or_failed(error: io::Error, key: &str) -> BucketError {
+fn object_error(error: io::Error, key: &str) -> BucketError {
     match error.kind() {
         io::ErrorKind::NotFound | io::ErrorKind::IsADirectory => {
             BucketError::NotFound(key.to_owned())
         }
-        _ => failed(error),
+        _ => bucket_error(error),
     }
 }
 
-impl Bucket for Directory {
+impl Bucket for DirectoryBucket {
     fn put(
         &self,
         key: &str,
@@ -235,33 +241,34 @@ impl Bucket for Directory {
         let (this, key) = (self.clone(), key.to_owned());
         Box::pin(async move {
             this.path(&key)?;
-            let draft = this.draft(&key);
-            let written = this.write(&draft, key, bytes, condition).await;
-            if written.is_err() {
+            let staged = this.new_staging_path(&key);
+            let result = this.write(&staged, key, bytes, condition).await;
+            if result.is_err() {
                 // It would take room, perhaps the last. If it cannot be removed, [`Bucket::abort_uploads`] will.
-                let _ = this.job(Pool::Files, move |this| this.remove_draft(&draft)).await;
+                let _ =
+                    this.run_blocking(Pool::Files, move |this| this.remove_staged(&staged)).await;
             }
-            written
+            result
         })
     }
 
     fn upload(&self, key: &str) -> Box<dyn Upload> {
-        let (directory, key) = (self.clone(), key.to_owned());
-        Box::new(DirectoryUpload { directory, key, written: Arc::default() })
+        let (bucket, key) = (self.clone(), key.to_owned());
+        Box::new(DirectoryUpload { bucket, key, progress: Arc::default() })
     }
 
     fn get(&self, key: &str) -> LocalFuture<Result<Object, BucketError>> {
         let key = key.to_owned();
-        self.job(Pool::Read, move |this| {
+        self.run_blocking(Pool::Read, move |this| {
             let bytes = this.world.disk.read(&this.path(&key)?);
-            let bytes = bytes.map_err(|error| missing_or_failed(error, &key))?;
-            Ok(Object { tag: tag_of(&bytes), bytes: bytes.into() })
+            let bytes = bytes.map_err(|error| object_error(error, &key))?;
+            Ok(Object { etag: etag_of(&bytes), bytes: bytes.into() })
         })
     }
 
     fn get_range(&self, key: &str, range: Range<u64>) -> LocalFuture<Result<Bytes, BucketError>> {
         let key = key.to_owned();
-        self.job(Pool::Read, move |this| {
+        self.run_blocking(Pool::Read, move |this| {
             let path = this.path(&key)?;
             let read = || {
                 let file = this.world.disk.open(&path, OpenMode::Read)?;
@@ -274,7 +281,7 @@ impl Bucket for Directory {
                     Err(BucketError::NotFound(format!("{key} ends before {}", range.start)))
                 }
                 Ok(bytes) => Ok(bytes.into()),
-                Err(error) => Err(missing_or_failed(error, &key)),
+                Err(error) => Err(object_error(error, &key)),
             }
         })
     }
@@ -284,14 +291,14 @@ impl Bucket for Directory {
         Box::pin(async move {
             let path = this.path(&key)?;
             let delete = move |this: &Self| {
-                let folder = path.parent().unwrap_or(&this.root);
-                let removed = this.world.disk.remove_file(&path);
-                match removed.and_then(|()| this.world.disk.sync_dir(folder)) {
+                let dir = path.parent().unwrap_or(&this.root);
+                let result = this.world.disk.remove_file(&path);
+                match result.and_then(|()| this.world.disk.sync_dir(dir)) {
                     Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-                    removed => removed.map_err(failed),
+                    result => result.map_err(bucket_error),
                 }
             };
-            this.change(delete).await
+            this.with_lock(delete).await
         })
     }
 
@@ -301,11 +308,11 @@ impl Bucket for Directory {
         after: Option<&str>,
         limit: usize,
     ) -> LocalFuture<Result<Vec<String>, BucketError>> {
-        let query = Query { prefix: prefix.to_owned(), after: after.map(str::to_owned), limit };
-        self.job(Pool::Read, move |this| {
-            let mut found = Vec::new();
-            this.walk(&this.root, "", &query, &mut found).map_err(failed)?;
-            Ok(found)
+        let query = ListQuery { prefix: prefix.to_owned(), after: after.map(str::to_owned), limit };
+        self.run_blocking(Pool::Read, move |this| {
+            let mut keys_found = Vec::new();
+            this.collect_keys(&this.root, "", &query, &mut keys_found).map_err(bucket_error)?;
+            Ok(keys_found)
         })
     }
 
@@ -314,94 +321,98 @@ impl Bucket for Directory {
         prefix: &str,
         before_ms: i64,
     ) -> LocalFuture<Result<usize, BucketError>> {
-        let query = Query { prefix: prefix.to_owned(), after: None, limit: usize::MAX };
-        self.job(Pool::Files, move |this| {
-            let (drafts, mut found) = (this.root.join(DRAFTS), Vec::new());
-            this.walk(&drafts, "", &query, &mut found).map_err(failed)?;
-            let begun_ms = |draft: &String| draft.rsplit('.').nth(1)?.parse::<i64>().ok();
-            found.retain(|draft| begun_ms(draft).is_some_and(|begun_ms| begun_ms < before_ms));
-            for draft in &found {
-                this.remove_draft(&drafts.join(draft))?;
+        let query = ListQuery { prefix: prefix.to_owned(), after: None, limit: usize::MAX };
+        self.run_blocking(Pool::Files, move |this| {
+            let (staging_dir, mut keys_found) = (this.root.join(STAGING_DIR), Vec::new());
+            this.collect_keys(&staging_dir, "", &query, &mut keys_found).map_err(bucket_error)?;
+            let started_ms = |staged: &String| staged.rsplit('.').nth(1)?.parse::<i64>().ok();
+            keys_found.retain(|staged| {
+                started_ms(staged).is_some_and(|started_ms| started_ms < before_ms)
+            });
+            for staged in &keys_found {
+                this.remove_staged(&staging_dir.join(staged))?;
             }
-            Ok(found.len())
+            Ok(keys_found.len())
         })
     }
 }
 
 struct DirectoryUpload {
-    directory: Directory,
+    bucket: DirectoryBucket,
     key: String,
-    written: Arc<Mutex<Written>>,
+    progress: Arc<Mutex<UploadState>>,
 }
 
 /// What was written of an object.
 #[derive(Clone, Default)]
-struct Written {
-    draft: Option<PathBuf>,
+struct UploadState {
+    staged: Option<PathBuf>,
     /// Of whole parts.
     bytes: u64,
 }
 
-fn locked(written: &Mutex<Written>) -> MutexGuard<'_, Written> {
+fn locked(progress: &Mutex<UploadState>) -> MutexGuard<'_, UploadState> {
     // Nothing panics while it is held.
-    written.lock().unwrap_or_else(PoisonError::into_inner)
+    progress.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Upload for DirectoryUpload {
-    fn add(&mut self, part: Bytes) -> LocalFuture<Result<(), BucketError>> {
-        let (this, key) = (self.directory.clone(), self.key.clone());
-        let written = Arc::clone(&self.written);
+    fn add_part(&mut self, part: Bytes) -> LocalFuture<Result<(), BucketError>> {
+        let (this, key) = (self.bucket.clone(), self.key.clone());
+        let progress = Arc::clone(&self.progress);
         Box::pin(async move {
-            check_part(&key, &part)?;
+            check_part_size(&key, &part)?;
             this.path(&key)?;
-            let Written { draft, bytes } = locked(&written).clone();
-            let draft = draft.unwrap_or_else(|| this.draft(&key));
+            let UploadState { staged, bytes } = locked(&progress).clone();
+            let staged = staged.unwrap_or_else(|| this.new_staging_path(&key));
             // Also if there is no room for all of the part: what there is of it goes with the draft.
-            locked(&written).draft = Some(draft.clone());
-            let after = bytes + part.len() as u64;
-            let writing = this.job(Pool::Files, move |this| {
-                let writing = this.write_draft(&draft, &part, bytes);
-                writing.map_err(|error| missing_or_failed(error, &key))
+            locked(&progress).staged = Some(staged.clone());
+            let new_len = bytes + part.len() as u64;
+            let write = this.run_blocking(Pool::Files, move |this| {
+                let write = this.write_staged(&staged, &part, bytes);
+                write.map_err(|error| object_error(error, &key))
             });
-            writing.await?;
-            locked(&written).bytes = after;
+            write.await?;
+            locked(&progress).bytes = new_len;
             Ok(())
         })
     }
 
-    fn finish(&mut self, last: Bytes) -> LocalFuture<Result<(), BucketError>> {
-        let (this, key) = (self.directory.clone(), self.key.clone());
-        let Written { draft, bytes } = locked(&self.written).clone();
+    fn finish(&mut self, last_part: Bytes) -> LocalFuture<Result<(), BucketError>> {
+        let (this, key) = (self.bucket.clone(), self.key.clone());
+        let UploadState { staged, bytes } = locked(&self.progress).clone();
         Box::pin(async move {
-            let Some(draft) = draft else {
-                return this.put(&key, last, Condition::None).await.map(drop);
+            let Some(staged) = staged else {
+                return this.put(&key, last_part, Condition::None).await.map(drop);
             };
-            let (path, len) = (draft.clone(), bytes + last.len() as u64);
-            let writing = this.job(Pool::Files, move |this| {
-                match this.write_draft(&path, &last, bytes) {
+            let (path, len) = (staged.clone(), bytes + last_part.len() as u64);
+            let write = this.run_blocking(Pool::Files, move |this| {
+                match this.write_staged(&path, &last_part, bytes) {
                     // It was given up, or became the object at a try that failed after that.
                     Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
-                    written => written.map(|()| true).map_err(failed),
+                    result => result.map(|()| true).map_err(bucket_error),
                 }
             });
-            if writing.await? {
-                return this.change(move |this| this.publish(&draft, &key, &Condition::None)).await;
+            if write.await? {
+                return this
+                    .with_lock(move |this| this.publish(&staged, &key, &Condition::None))
+                    .await;
             }
-            let finding = this.job(Pool::Read, move |this| {
-                let found = this.world.disk.open(&this.path(&key)?, OpenMode::Read);
-                match found.and_then(|file| file.len()) {
-                    Ok(found) if found == len => Ok(()),
+            let check = this.run_blocking(Pool::Read, move |this| {
+                let existing = this.world.disk.open(&this.path(&key)?, OpenMode::Read);
+                match existing.and_then(|file| file.len()) {
+                    Ok(existing) if existing == len => Ok(()),
                     Ok(_) => Err(BucketError::NotFound(key)),
-                    Err(error) => Err(missing_or_failed(error, &key)),
+                    Err(error) => Err(object_error(error, &key)),
                 }
             });
-            finding.await
+            check.await
         })
     }
 
     fn abort(&mut self) -> LocalFuture<Result<(), BucketError>> {
-        let Written { draft, .. } = locked(&self.written).clone();
-        let Some(draft) = draft else { return Box::pin(async { Ok(()) }) };
-        self.directory.job(Pool::Files, move |this| this.remove_draft(&draft))
+        let UploadState { staged, .. } = locked(&self.progress).clone();
+        let Some(staged) = staged else { return Box::pin(async { Ok(()) }) };
+        self.bucket.run_blocking(Pool::Files, move |this| this.remove_staged(&staged))
     }
 }

@@ -25,8 +25,8 @@ mod directory;
 mod probe;
 mod s3;
 
-pub use directory::Directory;
-pub use probe::{Abilities, probe};
+pub use directory::DirectoryBucket;
+pub use probe::{Capabilities, probe};
 pub use s3::S3;
 
 /// What `klamm.tier.bucket` names, if it is set.
@@ -39,7 +39,7 @@ pub async fn connect(
 ) -> Result<Option<Arc<dyn Bucket>>, BucketError> {
     Ok(match &config.tier_bucket {
         None => None,
-        Some(BucketUrl::Folder(folder)) => Some(Arc::new(Directory::new(folder, world.clone()))),
+        Some(BucketUrl::Dir(dir)) => Some(Arc::new(DirectoryBucket::new(dir, world.clone()))),
         Some(BucketUrl::S3 { name, prefix }) => {
             Some(Arc::new(S3::start(name, prefix, config, world).await?))
         }

@@ -2,33 +2,33 @@
 
 use bytes::Bytes;
 use world::bucket::{BucketError, Condition};
-use world::{Bucket, Dice};
+use world::{Bucket, Rng};
 
 /// What some stores can do and others cannot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Abilities {
+pub struct Capabilities {
     /// Whether a [`Condition`] is kept. If it is not, two who write the same object do not find out about each other.
-    pub conditions: bool,
+    pub conditional_writes: bool,
 }
 
 /// Tries all that tiered storage does, with a small object that is gone afterwards.
 ///
 /// # Errors
 /// What cannot be done, with the cause and what to do.
-pub async fn probe(bucket: &dyn Bucket, dice: &dyn Dice) -> Result<Abilities, BucketError> {
+pub async fn probe(bucket: &dyn Bucket, rng: &dyn Rng) -> Result<Capabilities, BucketError> {
     // Others may do the same at this moment.
-    let key = format!("probe-{:016x}", dice.next_u64("probe"));
-    let tried = try_all(bucket, &key).await;
+    let key = format!("probe-{:016x}", rng.next_u64("probe"));
+    let result = run_checks(bucket, &key).await;
     let deleted = bucket.delete(&key).await;
-    let abilities = tried?;
-    deleted.map(|()| abilities)
+    let capabilities = result?;
+    deleted.map(|()| capabilities)
 }
 
-async fn try_all(bucket: &dyn Bucket, key: &str) -> Result<Abilities, BucketError> {
-    let written = Bytes::from_static(b"is this what is read?");
-    let tag = bucket.put(key, written.clone(), Condition::None).await?;
+async fn run_checks(bucket: &dyn Bucket, key: &str) -> Result<Capabilities, BucketError> {
+    let content = Bytes::from_static(b"is this what is read?");
+    let etag = bucket.put(key, content.clone(), Condition::None).await?;
     let part = bucket.get_range(key, 3..7).await?;
-    if bucket.get(key).await?.bytes != written || part != written[3..7] {
+    if bucket.get(key).await?.bytes != content || part != content[3..7] {
         return Err(BucketError::Refused(
             "the bucket returned different data than was written; hint: check any proxy between \
              the brokers and the object store"
@@ -37,21 +37,21 @@ async fn try_all(bucket: &dyn Bucket, key: &str) -> Result<Abilities, BucketErro
     }
     bucket.list(key, None, 1).await?;
 
-    let is_same = outcome(bucket, key, Condition::Tag(tag.clone())).await?;
-    let is_old = outcome(bucket, key, Condition::Tag(tag)).await?;
-    let is_new = outcome(bucket, key, Condition::Absent).await?;
-    if is_same == Some(false) {
+    let with_current_etag = try_conditional_put(bucket, key, Condition::Tag(etag.clone())).await?;
+    let with_stale_etag = try_conditional_put(bucket, key, Condition::Tag(etag)).await?;
+    let if_absent = try_conditional_put(bucket, key, Condition::Absent).await?;
+    if with_current_etag == Some(false) {
         tracing::warn!(
             "the store rejects If-Match even with the current ETag; tiering works, but a restore or \
              a quorum recovery will need klamm.tier.takeover"
         );
     }
-    let conditions = [is_new, is_old] == [Some(false); 2];
-    Ok(Abilities { conditions })
+    let conditional_writes = [if_absent, with_stale_etag] == [Some(false); 2];
+    Ok(Capabilities { conditional_writes })
 }
 
 /// Whether another content was written; `None` if the store does not understand the condition.
-async fn outcome(
+async fn try_conditional_put(
     bucket: &dyn Bucket,
     key: &str,
     condition: Condition,

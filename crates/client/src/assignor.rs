@@ -15,17 +15,18 @@ pub fn range(
     let mut assigned: BTreeMap<String, Vec<TopicPartition>> =
         members.keys().map(|member| (member.clone(), Vec::new())).collect();
     for (topic, indexes) in partitions {
-        let wanting: Vec<&String> =
+        let subscribers: Vec<&String> =
             members.iter().filter(|(_, topics)| topics.contains(topic)).map(|(m, _)| m).collect();
-        if wanting.is_empty() {
+        if subscribers.is_empty() {
             continue;
         }
-        let (each, more) = (indexes.len() / wanting.len(), indexes.len() % wanting.len());
+        let (per_member, extra) =
+            (indexes.len() / subscribers.len(), indexes.len() % subscribers.len());
         let mut rest = indexes.iter();
-        for (at, member) in wanting.into_iter().enumerate() {
-            let run = rest.by_ref().take(each + usize::from(at < more));
-            let run = run.map(|index| TopicPartition::new(topic, *index));
-            assigned.entry(member.clone()).or_default().extend(run);
+        for (position, member) in subscribers.into_iter().enumerate() {
+            let share = rest.by_ref().take(per_member + usize::from(position < extra));
+            let share = share.map(|index| TopicPartition::new(topic, *index));
+            assigned.entry(member.clone()).or_default().extend(share);
         }
     }
     assigned
@@ -49,7 +50,7 @@ mod tests {
     }
 
     #[test]
-    fn each_partition_goes_to_exactly_one_member_in_runs() {
+    fn partitions_are_assigned_in_disjoint_contiguous_ranges() {
         assert_eq!(
             assign(&[("a", &["t"]), ("b", &["t"]), ("c", &["t"])], &[("t", 7)]),
             ["a: t-0 t-1 t-2", "b: t-3 t-4", "c: t-5 t-6"]
@@ -57,7 +58,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_gets_only_topics_that_it_wants() {
+    fn member_gets_only_subscribed_topics() {
         assert_eq!(
             assign(&[("a", &["t", "u"]), ("b", &["u"])], &[("t", 2), ("u", 1), ("v", 1)]),
             ["a: t-0 t-1 u-0", "b: "]
@@ -65,7 +66,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_without_partitions_is_told_so() {
+    fn member_without_partitions_gets_an_empty_assignment() {
         assert_eq!(assign(&[("a", &["t"]), ("b", &["t"])], &[("t", 1)]), ["a: t-0", "b: "]);
     }
 }

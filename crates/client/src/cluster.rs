@@ -77,7 +77,7 @@ struct Inner {
     /// By key type and key.
     coordinators: RefCell<BTreeMap<(i8, String), i32>>,
     /// Whether anybody ever answered: before that, silence is final.
-    was_reached: Cell<bool>,
+    has_connected: Cell<bool>,
     observer: OnceCell<Observer>,
     retry_listener: OnceCell<RetryListener>,
 }
@@ -91,7 +91,7 @@ impl Cluster {
             connections: RefCell::default(),
             metadata: RefCell::default(),
             coordinators: RefCell::default(),
-            was_reached: Cell::new(false),
+            has_connected: Cell::new(false),
             observer: OnceCell::new(),
             retry_listener: OnceCell::new(),
         };
@@ -100,7 +100,7 @@ impl Cluster {
 
     /// The same, where `observer` is told how long each request took.
     #[must_use]
-    pub fn observed_by(self, observer: Observer) -> Self {
+    pub fn with_observer(self, observer: Observer) -> Self {
         let _ = self.inner.observer.set(observer);
         self
     }
@@ -126,24 +126,24 @@ impl Cluster {
     ///
     /// # Errors
     /// When no broker can be reached, or the connection breaks.
-    pub async fn ask_any<R: Request>(&self, body: &R) -> Result<R::Response, Error> {
-        self.any().await?.ask(body, self.inner.options.request_timeout).await
+    pub async fn send_to_any<R: Request>(&self, body: &R) -> Result<R::Response, Error> {
+        self.any_connection().await?.send(body, self.inner.options.request_timeout).await
     }
 
     /// Asks the broker `id`, which somebody has named.
     ///
     /// # Errors
     /// [`ErrorCode::BrokerNotAvailable`] if there is none; or it cannot be reached, or the connection breaks.
-    pub async fn ask_named_broker<R: Request>(
+    pub async fn send_to_explicit_broker<R: Request>(
         &self,
         id: i32,
         body: &R,
     ) -> Result<R::Response, Error> {
-        match self.ask_broker(id, body).await {
-            Err(Error::Refused { code: ErrorCode::LeaderNotAvailable, about, .. }) => {
-                Err(Error::refused(about, ErrorCode::BrokerNotAvailable))
+        match self.send_to_broker(id, body).await {
+            Err(Error::Refused { code: ErrorCode::LeaderNotAvailable, context, .. }) => {
+                Err(Error::refused(context, ErrorCode::BrokerNotAvailable))
             }
-            answer => answer,
+            result => result,
         }
     }
 
@@ -151,21 +151,25 @@ impl Cluster {
     ///
     /// # Errors
     /// As for [`Cluster::broker`], or when the connection breaks.
-    pub async fn ask_broker<R: Request>(&self, id: i32, body: &R) -> Result<R::Response, Error> {
-        self.broker(id).await?.ask(body, self.inner.options.request_timeout).await
+    pub async fn send_to_broker<R: Request>(
+        &self,
+        id: i32,
+        body: &R,
+    ) -> Result<R::Response, Error> {
+        self.broker(id).await?.send(body, self.inner.options.request_timeout).await
     }
 
     /// Asks the coordinator of `group`.
     ///
     /// # Errors
     /// When it cannot be found or reached, or the connection breaks.
-    pub async fn ask_coordinator<R: Request>(
+    pub async fn send_to_coordinator<R: Request>(
         &self,
         group: &str,
         body: &R,
         timeout: Duration,
     ) -> Result<R::Response, Error> {
-        self.broker(self.coordinator(group).await?).await?.ask(body, timeout).await
+        self.broker(self.coordinator(group).await?).await?.send(body, timeout).await
     }
 
     /// Tries until it succeeds, fails for good, or `retry_for` is over; waits longer each time.
@@ -185,8 +189,8 @@ impl Cluster {
         mut attempt: impl AsyncFnMut() -> Result<T, Error>,
     ) -> Result<T, Error> {
         match attempt().await {
-            Err(error) if error.is_retriable() => self.forget(),
-            done => return done,
+            Err(error) if error.is_retriable() => self.invalidate_cache(),
+            result => return result,
         }
         self.retry(attempt).await
     }
@@ -202,13 +206,13 @@ impl Cluster {
     ) -> Result<T, Error> {
         let clock = &self.inner.world.clock;
         let start = clock.tick();
-        let mut until = start.saturating_add(retry_for);
+        let mut deadline = start.saturating_add(retry_for);
         let mut was_suspended = false;
         let mut backoff = BACKOFF_MIN;
         loop {
             let attempt_start = clock.tick();
             let error = match attempt().await {
-                Ok(done) => return Ok(done),
+                Ok(result) => return Ok(result),
                 Err(error) => error,
             };
             if let Error::TimedOut { after, .. } = &error
@@ -216,11 +220,11 @@ impl Cluster {
                     > SUSPENDED_AFTER
                 && !std::mem::replace(&mut was_suspended, true)
             {
-                until = clock.tick().saturating_add(retry_for);
+                deadline = clock.tick().saturating_add(retry_for);
             }
-            let is_first_contact =
-                matches!(error, Error::Unreachable { .. }) && !self.inner.was_reached.get();
-            if !error.is_retriable() || is_first_contact || clock.tick() >= until {
+            let is_bootstrap_failure =
+                matches!(error, Error::Unreachable { .. }) && !self.inner.has_connected.get();
+            if !error.is_retriable() || is_bootstrap_failure || clock.tick() >= deadline {
                 return Err(error);
             }
             if let Some(listener) = self.inner.retry_listener.get()
@@ -229,16 +233,16 @@ impl Cluster {
                 listener(&error);
             }
             tracing::debug!(%error, "retrying in {backoff:?}");
-            self.forget();
+            self.invalidate_cache();
             // Between half and all of it, so that clients that failed together come back apart.
-            let spread = self.inner.world.dice.next_u64("client-backoff") % 512 + 512;
-            clock.sleep(backoff.mul_f64(spread as f64 / 1024.0)).await;
+            let jitter = self.inner.world.rng.next_u64("client-backoff") % 512 + 512;
+            clock.sleep(backoff.mul_f64(jitter as f64 / 1024.0)).await;
             backoff = (backoff * 2).min(BACKOFF_MAX);
         }
     }
 
     /// Forgets leaders and coordinators: the next question asks for them anew.
-    pub fn forget(&self) {
+    pub fn invalidate_cache(&self) {
         self.inner.metadata.borrow_mut().topics.clear();
         self.inner.coordinators.borrow_mut().clear();
     }
@@ -248,24 +252,24 @@ impl Cluster {
     ///
     /// # Errors
     /// What the last address said.
-    pub async fn any(&self) -> Result<Connection, Error> {
+    pub async fn any_connection(&self) -> Result<Connection, Error> {
         let open = self.inner.connections.borrow().values().find(|c| !c.is_closed()).cloned();
         if let Some(open) = open {
             return Ok(open);
         }
         let mut addresses = self.inner.options.bootstrap.clone();
         if !self.inner.options.only_bootstrap {
-            let known = self.inner.metadata.borrow();
-            addresses.extend(known.brokers.values().map(address));
+            let cached = self.inner.metadata.borrow();
+            addresses.extend(cached.brokers.values().map(address));
         }
-        let mut last = Error::BadAddress(String::new());
+        let mut last_error = Error::BadAddress(String::new());
         for address in addresses {
             match self.connect(&address).await {
                 Ok(connection) => return Ok(connection),
-                Err(error) => last = error,
+                Err(error) => last_error = error,
             }
         }
-        Err(last)
+        Err(last_error)
     }
 
     /// A connection to the broker `id`.
@@ -275,14 +279,14 @@ impl Cluster {
     /// reached.
     pub async fn broker(&self, id: i32) -> Result<Connection, Error> {
         if self.inner.options.only_bootstrap {
-            return self.any().await;
+            return self.any_connection().await;
         }
-        let known = self.inner.metadata.borrow().brokers.get(&id).map(address);
-        let address = match known {
+        let cached = self.inner.metadata.borrow().brokers.get(&id).map(address);
+        let address = match cached {
             Some(address) => address,
             None => {
-                let all = self.metadata(Some(&[])).await?;
-                all.brokers.get(&id).map(address).ok_or_else(|| {
+                let metadata = self.metadata(Some(&[])).await?;
+                metadata.brokers.get(&id).map(address).ok_or_else(|| {
                     // It has gone, and somebody else leads what was remembered of it.
                     Error::refused(format!("broker {id}"), ErrorCode::LeaderNotAvailable)
                 })?
@@ -304,9 +308,9 @@ impl Cluster {
         connections.retain(|_, connection| !connection.is_closed());
         let opened = opened?;
         if let Some(observer) = self.inner.observer.get() {
-            opened.observe(Rc::clone(observer));
+            opened.set_observer(Rc::clone(observer));
         }
-        self.inner.was_reached.set(true);
+        self.inner.has_connected.set(true);
         // Two may have connected at the same time; the first stays, so that one broker has one.
         Ok(connections.entry(address.to_owned()).or_insert(opened).clone())
     }
@@ -317,69 +321,70 @@ impl Cluster {
     /// # Errors
     /// When nobody answers.
     pub async fn metadata(&self, topics: Option<&[String]>) -> Result<ClusterMetadata, Error> {
-        let answer = self.ask_metadata(topics, false).await?;
-        let (metadata, _) = self.remember(&answer)?;
+        let response = self.fetch_metadata(topics, false).await?;
+        let (metadata, _) = self.update_cache(&response)?;
         Ok(metadata)
     }
 
-    async fn ask_metadata(
+    async fn fetch_metadata(
         &self,
         topics: Option<&[String]>,
         may_create: bool,
     ) -> Result<MetadataResponse, Error> {
-        let named = |name: &String| MetadataRequestTopic {
+        let request_topic = |name: &String| MetadataRequestTopic {
             name: Some(Str::from(name)),
             ..Default::default()
         };
         let body = MetadataRequest {
-            topics: topics.map(|topics| topics.iter().map(named).collect()),
+            topics: topics.map(|topics| topics.iter().map(request_topic).collect()),
             allow_auto_topic_creation: may_create,
             ..Default::default()
         };
-        self.ask_any(&body).await
+        self.send_to_any(&body).await
     }
 
     /// Keeps an answer; gives it back with the codes of the topics that it refused.
-    fn remember(
+    fn update_cache(
         &self,
-        answer: &MetadataResponse,
+        response: &MetadataResponse,
     ) -> Result<(ClusterMetadata, BTreeMap<String, i16>), Error> {
-        Error::check(answer.error_code, || "the cluster".to_owned(), None)?;
-        let mut refused = BTreeMap::new();
+        Error::check(response.error_code, || "the cluster".to_owned(), None)?;
+        let mut topic_errors = BTreeMap::new();
         let mut metadata = ClusterMetadata {
-            cluster_id: answer.cluster_id.as_ref().map(ToString::to_string),
-            controller: Some(answer.controller_id).filter(|id| *id >= 0),
+            cluster_id: response.cluster_id.as_ref().map(ToString::to_string),
+            controller: Some(response.controller_id).filter(|id| *id >= 0),
             ..Default::default()
         };
-        for broker in &answer.brokers {
+        for broker in &response.brokers {
             let port = u16::try_from(broker.port)
                 .map_err(|_| Error::BadAddress(format!("{}:{}", broker.host, broker.port)))?;
             let (id, host) = (broker.node_id, broker.host.to_string());
             let rack = broker.rack.as_ref().map(ToString::to_string);
             metadata.brokers.insert(id, Broker { id, host, port, rack });
         }
-        for topic in &answer.topics {
+        for topic in &response.topics {
             let Some(name) = topic.name.as_ref().map(ToString::to_string) else { continue };
             if topic.error_code != 0 {
-                refused.insert(name, topic.error_code);
+                topic_errors.insert(name, topic.error_code);
                 continue;
             }
-            let partitions = topic.partitions.iter().map(|p| (p.partition_index, partition(p)));
-            let found = TopicMetadata {
+            let partitions =
+                topic.partitions.iter().map(|p| (p.partition_index, partition_metadata(p)));
+            let topic_metadata = TopicMetadata {
                 id: topic.topic_id,
                 is_internal: topic.is_internal,
                 partitions: partitions.collect(),
             };
-            metadata.topics.insert(name, found);
+            metadata.topics.insert(name, topic_metadata);
         }
-        let mut known = self.inner.metadata.borrow_mut();
-        known.cluster_id.clone_from(&metadata.cluster_id);
-        known.controller = metadata.controller;
-        known.brokers.clone_from(&metadata.brokers);
+        let mut cached = self.inner.metadata.borrow_mut();
+        cached.cluster_id.clone_from(&metadata.cluster_id);
+        cached.controller = metadata.controller;
+        cached.brokers.clone_from(&metadata.brokers);
         for (name, topic) in &metadata.topics {
-            known.topics.insert(name.clone(), topic.clone());
+            cached.topics.insert(name.clone(), topic.clone());
         }
-        Ok((metadata, refused))
+        Ok((metadata, topic_errors))
     }
 
     /// One topic, from memory if it is there.
@@ -388,15 +393,15 @@ impl Cluster {
     /// [`ErrorCode::UnknownTopicOrPartition`] if there is none. With `may_create`, the brokers may
     /// create it, and say [`ErrorCode::LeaderNotAvailable`] until that is done: ask again.
     pub async fn topic(&self, name: &str, may_create: bool) -> Result<TopicMetadata, Error> {
-        if let Some(known) = self.inner.metadata.borrow().topics.get(name) {
-            return Ok(known.clone());
+        if let Some(cached) = self.inner.metadata.borrow().topics.get(name) {
+            return Ok(cached.clone());
         }
-        let answer = self.ask_metadata(Some(&[name.to_owned()]), may_create).await?;
-        let (mut metadata, refused) = self.remember(&answer)?;
+        let response = self.fetch_metadata(Some(&[name.to_owned()]), may_create).await?;
+        let (mut metadata, topic_errors) = self.update_cache(&response)?;
         if let Some(topic) = metadata.topics.remove(name) {
             return Ok(topic);
         }
-        let code = refused.get(name).copied();
+        let code = topic_errors.get(name).copied();
         let code = code.unwrap_or(ErrorCode::UnknownTopicOrPartition.number());
         Error::check(code, || format!("topic {name}"), None)?;
         Err(Error::refused(format!("topic {name}"), ErrorCode::UnknownTopicOrPartition))
@@ -411,24 +416,24 @@ impl Cluster {
         &self,
         names: BTreeSet<&str>,
     ) -> Result<BTreeMap<String, TopicMetadata>, Error> {
-        let remembered = |name: &str| {
-            let known = self.inner.metadata.borrow();
-            known.topics.get(name).map(|topic| (name.to_owned(), topic.clone()))
+        let from_cache = |name: &str| {
+            let cached = self.inner.metadata.borrow();
+            cached.topics.get(name).map(|topic| (name.to_owned(), topic.clone()))
         };
         let mut topics: BTreeMap<String, TopicMetadata> =
-            names.iter().filter_map(|name| remembered(name)).collect();
-        let others = names.into_iter().filter(|name| !topics.contains_key(*name));
-        let others: Vec<String> = others.map(str::to_owned).collect();
-        if others.is_empty() {
+            names.iter().filter_map(|name| from_cache(name)).collect();
+        let missing = names.into_iter().filter(|name| !topics.contains_key(*name));
+        let missing: Vec<String> = missing.map(str::to_owned).collect();
+        if missing.is_empty() {
             return Ok(topics);
         }
-        let answer = self.ask_metadata(Some(&others), false).await?;
-        let (found, refused) = self.remember(&answer)?;
+        let response = self.fetch_metadata(Some(&missing), false).await?;
+        let (fetched, topic_errors) = self.update_cache(&response)?;
         let unknown = ErrorCode::UnknownTopicOrPartition.number();
-        if let Some((name, code)) = refused.iter().find(|(_, code)| **code != unknown) {
+        if let Some((name, code)) = topic_errors.iter().find(|(_, code)| **code != unknown) {
             Error::check(*code, || format!("topic {name}"), None)?;
         }
-        topics.extend(found.topics);
+        topics.extend(fetched.topics);
         Ok(topics)
     }
 
@@ -448,12 +453,12 @@ impl Cluster {
         self.find_coordinator(1, "transactional id", id).await
     }
 
-    async fn find_coordinator(&self, key_type: i8, noun: &str, name: &str) -> Result<i32, Error> {
+    async fn find_coordinator(&self, key_type: i8, kind: &str, name: &str) -> Result<i32, Error> {
         let cache_key = (key_type, name.to_owned());
-        if let Some(known) = self.inner.coordinators.borrow().get(&cache_key) {
-            return Ok(*known);
+        if let Some(cached) = self.inner.coordinators.borrow().get(&cache_key) {
+            return Ok(*cached);
         }
-        let connection = self.any().await?;
+        let connection = self.any_connection().await?;
         let version = connection.version::<FindCoordinatorRequest>(i16::MAX)?;
         let key = Str::from(name);
         let body = if version >= 4 {
@@ -461,13 +466,17 @@ impl Cluster {
         } else {
             FindCoordinatorRequest { key_type, key, ..Default::default() }
         };
-        let answer = connection.ask_at(&body, version, self.inner.options.request_timeout).await?;
-        let about = || format!("the coordinator of {noun} {name}");
-        let (code, message, id) = match answer.coordinators.first() {
-            Some(found) => (found.error_code, found.error_message.as_ref(), found.node_id),
-            None => (answer.error_code, answer.error_message.as_ref(), answer.node_id),
+        let response = connection
+            .send_with_version(&body, version, self.inner.options.request_timeout)
+            .await?;
+        let context = || format!("the coordinator of {kind} {name}");
+        let (code, message, id) = match response.coordinators.first() {
+            Some(coordinator) => {
+                (coordinator.error_code, coordinator.error_message.as_ref(), coordinator.node_id)
+            }
+            None => (response.error_code, response.error_message.as_ref(), response.node_id),
         };
-        Error::check(code, about, message)?;
+        Error::check(code, context, message)?;
         let mut coordinators = self.inner.coordinators.borrow_mut();
         if coordinators.len() >= COORDINATORS_MAX {
             coordinators.clear();
@@ -477,13 +486,15 @@ impl Cluster {
     }
 }
 
-fn partition(from: &wire::metadata::response::MetadataResponsePartition) -> PartitionMetadata {
+fn partition_metadata(
+    partition: &wire::metadata::response::MetadataResponsePartition,
+) -> PartitionMetadata {
     PartitionMetadata {
-        leader: Some(from.leader_id).filter(|leader| *leader >= 0),
-        leader_epoch: from.leader_epoch,
-        replicas: from.replica_nodes.clone(),
-        isr: from.isr_nodes.clone(),
-        offline: from.offline_replicas.clone(),
+        leader: Some(partition.leader_id).filter(|leader| *leader >= 0),
+        leader_epoch: partition.leader_epoch,
+        replicas: partition.replica_nodes.clone(),
+        isr: partition.isr_nodes.clone(),
+        offline: partition.offline_replicas.clone(),
     }
 }
 
@@ -500,14 +511,14 @@ fn address(broker: &Broker) -> String {
 /// # Errors
 /// [`Error::BadAddress`] if it is something else.
 pub fn split_address(address: &str) -> Result<(&str, u16), Error> {
-    let bad = || Error::BadAddress(address.to_owned());
-    let (host, port) = address.rsplit_once(':').ok_or_else(bad)?;
+    let invalid = || Error::BadAddress(address.to_owned());
+    let (host, port) = address.rsplit_once(':').ok_or_else(invalid)?;
     let host = match host.strip_prefix('[') {
-        Some(inner) => inner.strip_suffix(']').ok_or_else(bad)?,
+        Some(inner) => inner.strip_suffix(']').ok_or_else(invalid)?,
         None => host,
     };
-    let port = port.parse().map_err(|_| bad())?;
-    if host.is_empty() || port == 0 { Err(bad()) } else { Ok((host, port)) }
+    let port = port.parse().map_err(|_| invalid())?;
+    if host.is_empty() || port == 0 { Err(invalid()) } else { Ok((host, port)) }
 }
 
 #[cfg(test)]
@@ -515,12 +526,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_address_is_host_and_port() {
+    fn address_is_split_into_host_and_port() {
         assert_eq!(split_address("localhost:9092"), Ok(("localhost", 9092)));
         assert_eq!(split_address("[::1]:9092"), Ok(("::1", 9092)));
-        for bad in ["localhost", ":9092", "localhost:", "localhost:0", "localhost:99999", "[::1:1"]
+        for invalid in
+            ["localhost", ":9092", "localhost:", "localhost:0", "localhost:99999", "[::1:1"]
         {
-            assert!(split_address(bad).is_err(), "{bad}");
+            assert!(split_address(invalid).is_err(), "{invalid}");
         }
     }
 }

@@ -31,11 +31,11 @@ pub const SOFTWARE_NAME: &str = "klamm";
 const QUEUE_MAX: usize = 64;
 /// The largest answer that is read: above Kafka's largest fetch (`fetch.max.bytes`, 55 MiB) with room
 /// for one batch of `socket.request.max.bytes` (100 MiB).
-const ANSWER_BYTES_MAX: usize = 160 << 20;
+const RESPONSE_BYTES_MAX: usize = 160 << 20;
 /// Bytes read at a time while no large answer is under way: a small one comes whole, with its length.
-const READ_BYTES: usize = 16 << 10;
+const READ_BUFFER_BYTES: usize = 16 << 10;
 /// Room that an answer gets because its length says so.
-const ROOM_BYTES_MAX: usize = 16 << 20;
+const PREALLOCATE_BYTES_MAX: usize = 16 << 20;
 /// The start of a TLS alert record. As a length, it is above [`ANSWER_BYTES_MAX`].
 const TLS_ALERT: [u8; 2] = [0x15, 0x03];
 /// How long connecting and asking for versions may take.
@@ -57,7 +57,7 @@ struct Inner {
     address: String,
     client_id: Str,
     queue: mpsc::Sender<Outgoing>,
-    next_correlation: Cell<i32>,
+    next_correlation_id: Cell<i32>,
     versions: RefCell<BTreeMap<i16, RangeInclusive<i16>>>,
     observer: OnceCell<Observer>,
     /// When to replace the connection, because its SASL session is about to expire.
@@ -76,10 +76,10 @@ struct Shared {
 
 struct Outgoing {
     frame: wire::Segments,
-    correlation: i32,
+    correlation_id: i32,
     /// `None` if nothing will be answered (Produce with acks=0): told when it is written.
-    answer: oneshot::Sender<Bytes>,
-    is_answered: bool,
+    reply_tx: oneshot::Sender<Bytes>,
+    expects_response: bool,
 }
 
 impl Connection {
@@ -136,12 +136,12 @@ _ => unreachable(format!("the TLS handshake was interrupted, so the listener may
                 return Err(unreachable(format!("no response within {} s", CONNECT_TIMEOUT.as_secs())));
             }
         };
-        let (queue, queued) = mpsc::channel(QUEUE_MAX);
+        let (queue, queue_rx) = mpsc::channel(QUEUE_MAX);
         let shared = Rc::new(Shared::default());
         let (read, write) = tokio::io::split(stream);
         let task_shared = Rc::clone(&shared);
         world::tasks::spawn_local(async move {
-            let reason = carry(read, write, queued, &task_shared).await;
+            let reason = run_io(read, write, queue_rx, &task_shared).await;
             *task_shared.failure.borrow_mut() = Some(reason);
         });
         let inner = Inner {
@@ -149,25 +149,27 @@ _ => unreachable(format!("the TLS handshake was interrupted, so the listener may
             address,
             client_id: Str::from(client_id),
             queue,
-            next_correlation: Cell::new(0),
+            next_correlation_id: Cell::new(0),
             versions: RefCell::default(),
             observer: OnceCell::new(),
             retire_at: Cell::new(None),
             shared,
         };
-        let this = Self { inner: Rc::new(inner) };
-        this.ask_versions().await.map_err(|error| match error {
+        let connection = Self { inner: Rc::new(inner) };
+        connection.negotiate_versions().await.map_err(|error| match error {
             // In TLS 1.3, the server rejects a client certificate after the client's handshake has ended.
-            Error::Disconnected { address, reason, .. } if this.inner.shared.is_rejected.get() => {
+            Error::Disconnected { address, reason, .. }
+                if connection.inner.shared.is_rejected.get() =>
+            {
                 Error::Authentication { address, reason }
             }
             error => error,
         })?;
         if let Some(login) = &security.login {
-            let lifetime = crate::login::log_in(&this, world, login).await?;
-            this.inner.retire_at.set(lifetime.map(|it| world.clock.tick() + it.mul_f64(0.8)));
+            let lifetime = crate::login::log_in(&connection, world, login).await?;
+            connection.inner.retire_at.set(lifetime.map(|it| world.clock.tick() + it.mul_f64(0.8)));
         }
-        Ok(this)
+        Ok(connection)
     }
 
     /// `host:port`.
@@ -176,7 +178,7 @@ _ => unreachable(format!("the TLS handshake was interrupted, so the listener may
     }
 
     /// Has `observer` told of each request from now on. The first one stays.
-    pub(crate) fn observe(&self, observer: Observer) {
+    pub(crate) fn set_observer(&self, observer: Observer) {
         let _ = self.inner.observer.set(observer);
     }
 
@@ -196,22 +198,22 @@ _ => unreachable(format!("the TLS handshake was interrupted, so the listener may
     ///
     /// # Errors
     /// [`Error::Unsupported`] if there is none.
-    pub fn version<R: Request>(&self, newest: i16) -> Result<i16, Error> {
-        let ours = R::API_KEY.versions();
+    pub fn version<R: Request>(&self, max_version: i16) -> Result<i16, Error> {
+        let client_versions = R::API_KEY.versions();
         if R::API_KEY.is_private() {
             // Klamm's own are advertised to nobody; a broker without them closes the connection, and so does
             // a listener that is not internal.
-            return Ok(*ours.end());
+            return Ok(*client_versions.end());
         }
-        let theirs = self.inner.versions.borrow().get(&R::API_KEY.number()).cloned();
-        if let Some(theirs) = &theirs {
-            let both = (*ours.end()).min(*theirs.end()).min(newest);
-            if both >= *ours.start() && both >= *theirs.start() {
-                return Ok(both);
+        let broker_versions = self.inner.versions.borrow().get(&R::API_KEY.number()).cloned();
+        if let Some(broker_versions) = &broker_versions {
+            let common = (*client_versions.end()).min(*broker_versions.end()).min(max_version);
+            if common >= *client_versions.start() && common >= *broker_versions.start() {
+                return Ok(common);
             }
         }
         let address = self.inner.address.clone();
-        Err(Error::Unsupported { address, api: R::API_KEY, ours, theirs })
+        Err(Error::Unsupported { address, api: R::API_KEY, client_versions, broker_versions })
     }
 
     /// Asks at the newest common version.
@@ -219,26 +221,30 @@ _ => unreachable(format!("the TLS handshake was interrupted, so the listener may
     /// # Errors
     /// When the connection breaks, or no answer comes within `timeout`. Error codes inside of the
     /// answer are the caller's to read.
-    pub async fn ask<R: Request>(&self, body: &R, timeout: Duration) -> Result<R::Response, Error> {
-        self.ask_at(body, self.version::<R>(i16::MAX)?, timeout).await
+    pub async fn send<R: Request>(
+        &self,
+        body: &R,
+        timeout: Duration,
+    ) -> Result<R::Response, Error> {
+        self.send_with_version(body, self.version::<R>(i16::MAX)?, timeout).await
     }
 
     /// Asks at `version`.
     ///
     /// # Errors
     /// As [`Connection::ask`].
-    pub async fn ask_at<R: Request>(
+    pub async fn send_with_version<R: Request>(
         &self,
         body: &R,
         version: i16,
         timeout: Duration,
     ) -> Result<R::Response, Error> {
-        let begun = self.inner.world.clock.tick();
-        let answer = self.exchange(body, version, timeout).await;
+        let started = self.inner.world.clock.tick();
+        let result = self.exchange(body, version, timeout).await;
         if let Some(observer) = self.inner.observer.get() {
-            observer(R::API_KEY.name(), self.inner.world.clock.tick().saturating_sub(begun));
+            observer(R::API_KEY.name(), self.inner.world.clock.tick().saturating_sub(started));
         }
-        answer
+        result
     }
 
     async fn exchange<R: Request>(
@@ -247,15 +253,15 @@ _ => unreachable(format!("the TLS handshake was interrupted, so the listener may
         version: i16,
         timeout: Duration,
     ) -> Result<R::Response, Error> {
-        let (correlation, answer) = self.enqueue(body, version, true, timeout).await?;
-        let frame = self.wait(answer, R::API_KEY, timeout).await?;
-        let bad = |source| {
+        let (correlation_id, reply_rx) = self.enqueue(body, version, true, timeout).await?;
+        let frame = self.wait(reply_rx, R::API_KEY, timeout).await?;
+        let decode_error = |source| {
             let address = self.inner.address.clone();
-            Error::BadAnswer { address, api: R::API_KEY, source }
+            Error::MalformedResponse { address, api: R::API_KEY, source }
         };
-        let (found, body) = frame::decode_response(frame, version).map_err(bad)?;
-        if found != correlation {
-            self.fail(format!("expected correlation id {correlation}, got {found}"));
+        let (received_id, body) = frame::decode_response(frame, version).map_err(decode_error)?;
+        if received_id != correlation_id {
+            self.fail(format!("expected correlation id {correlation_id}, got {received_id}"));
             return Err(self.disconnected(R::API_KEY));
         }
         Ok(body)
@@ -265,7 +271,7 @@ _ => unreachable(format!("the TLS handshake was interrupted, so the listener may
     ///
     /// # Errors
     /// When the connection breaks, or the request cannot be written within `timeout`.
-    pub async fn tell<R: Request>(
+    pub async fn send_without_response<R: Request>(
         &self,
         body: &R,
         version: i16,
@@ -279,20 +285,20 @@ _ => unreachable(format!("the TLS handshake was interrupted, so the listener may
         &self,
         body: &R,
         version: i16,
-        is_answered: bool,
+        expects_response: bool,
         timeout: Duration,
     ) -> Result<(i32, oneshot::Receiver<Bytes>), Error> {
-        let correlation = self.inner.next_correlation.get();
-        self.inner.next_correlation.set(correlation.wrapping_add(1));
+        let correlation_id = self.inner.next_correlation_id.get();
+        self.inner.next_correlation_id.set(correlation_id.wrapping_add(1));
         let (client_id, trace) = (Some(&self.inner.client_id), crate::trace::current());
-        let frame = frame::traced_request(body, version, correlation, client_id, trace)
-            .map_err(|source| Error::BadQuestion { api: R::API_KEY, source })?;
-        let (answer, answered) = oneshot::channel();
-        let outgoing = Outgoing { frame, correlation, answer, is_answered };
+        let frame = frame::traced_request(body, version, correlation_id, client_id, trace)
+            .map_err(|source| Error::EncodeRequest { api: R::API_KEY, source })?;
+        let (reply_tx, reply_rx) = oneshot::channel();
+        let outgoing = Outgoing { frame, correlation_id, reply_tx, expects_response };
         tokio::select! {
             biased;
             sent = self.inner.queue.send(outgoing) => match sent {
-                Ok(()) => Ok((correlation, answered)),
+                Ok(()) => Ok((correlation_id, reply_rx)),
                 Err(_) => Err(self.disconnected(R::API_KEY)),
             },
             () = self.inner.world.clock.sleep(timeout) => Err(self.timed_out(R::API_KEY, timeout)),
@@ -301,13 +307,13 @@ _ => unreachable(format!("the TLS handshake was interrupted, so the listener may
 
     async fn wait(
         &self,
-        answer: oneshot::Receiver<Bytes>,
+        reply_rx: oneshot::Receiver<Bytes>,
         api: ApiKey,
         timeout: Duration,
     ) -> Result<Bytes, Error> {
         tokio::select! {
             biased;
-            answer = answer => answer.map_err(|_| self.disconnected(api)),
+            reply_rx = reply_rx => reply_rx.map_err(|_| self.disconnected(api)),
             () = self.inner.world.clock.sleep(timeout) => Err(self.timed_out(api, timeout)),
         }
     }
@@ -329,50 +335,52 @@ _ => unreachable(format!("the TLS handshake was interrupted, so the listener may
     }
 
     /// KIP-35; a broker that lacks our version answers at version 0 and says which it has (KIP-511).
-    async fn ask_versions(&self) -> Result<(), Error> {
+    async fn negotiate_versions(&self) -> Result<(), Error> {
         let body = ApiVersionsRequest {
             client_software_name: Str::from_static(SOFTWARE_NAME),
             client_software_version: Str::from_static(env!("CARGO_PKG_VERSION")),
             ..Default::default()
         };
-        let (_, answer) = self.enqueue(&body, API_VERSIONS_VERSION, true, CONNECT_TIMEOUT).await?;
-        let frame = self.wait(answer, ApiKey::ApiVersions, CONNECT_TIMEOUT).await?;
+        let (_, response) =
+            self.enqueue(&body, API_VERSIONS_VERSION, true, CONNECT_TIMEOUT).await?;
+        let frame = self.wait(response, ApiKey::ApiVersions, CONNECT_TIMEOUT).await?;
         let read =
             |version| frame::decode_response::<wire::ApiVersionsResponse>(frame.clone(), version);
-        let (_, answer) =
-            read(API_VERSIONS_VERSION).or_else(|_| read(0)).map_err(|source| Error::BadAnswer {
+        let (_, response) = read(API_VERSIONS_VERSION).or_else(|_| read(0)).map_err(|source| {
+            Error::MalformedResponse {
                 address: self.inner.address.clone(),
                 api: ApiKey::ApiVersions,
                 source,
-            })?;
-        let answer = if answer.error_code == ErrorCode::UnsupportedVersion.number() {
-            self.ask_at(&ApiVersionsRequest::default(), 0, CONNECT_TIMEOUT).await?
+            }
+        })?;
+        let response = if response.error_code == ErrorCode::UnsupportedVersion.number() {
+            self.send_with_version(&ApiVersionsRequest::default(), 0, CONNECT_TIMEOUT).await?
         } else {
-            answer
+            response
         };
-        Error::check(answer.error_code, || self.inner.address.clone(), None)?;
-        let speaks =
-            answer.api_keys.iter().map(|api| (api.api_key, api.min_version..=api.max_version));
-        *self.inner.versions.borrow_mut() = speaks.collect();
+        Error::check(response.error_code, || self.inner.address.clone(), None)?;
+        let supported =
+            response.api_keys.iter().map(|api| (api.api_key, api.min_version..=api.max_version));
+        *self.inner.versions.borrow_mut() = supported.collect();
         Ok(())
     }
 }
 
 /// An asker who waits: the correlation id is checked by the asker, who decodes the header.
-type Waiting = Rc<RefCell<VecDeque<oneshot::Sender<Bytes>>>>;
+type InFlight = Rc<RefCell<VecDeque<oneshot::Sender<Bytes>>>>;
 
 /// Writes what is queued and reads what is answered until either ends; says why.
-async fn carry(
+async fn run_io(
     read: impl AsyncRead + Unpin,
     write: impl AsyncWrite + Unpin,
-    queued: mpsc::Receiver<Outgoing>,
+    queue_rx: mpsc::Receiver<Outgoing>,
     shared: &Shared,
 ) -> String {
-    let waiting = Waiting::default();
+    let in_flight = InFlight::default();
     let outcome = tokio::select! {
         biased;
-        outcome = read_answers(read, &waiting) => outcome,
-        outcome = write_requests(write, queued, &waiting) => outcome,
+        outcome = read_responses(read, &in_flight) => outcome,
+        outcome = write_requests(write, queue_rx, &in_flight) => outcome,
     };
     match outcome {
         Ok(()) => "closed by the client".to_owned(),
@@ -386,34 +394,34 @@ async fn carry(
 
 async fn write_requests(
     mut write: impl AsyncWrite + Unpin,
-    mut queued: mpsc::Receiver<Outgoing>,
-    waiting: &Waiting,
+    mut queue_rx: mpsc::Receiver<Outgoing>,
+    in_flight: &InFlight,
 ) -> std::io::Result<()> {
-    while let Some(outgoing) = queued.recv().await {
+    while let Some(outgoing) = queue_rx.recv().await {
         // Before the write: the answer may come before the write is seen to be done.
-        let unanswered = if outgoing.is_answered {
-            waiting.borrow_mut().push_back(outgoing.answer);
+        let write_notifier = if outgoing.expects_response {
+            in_flight.borrow_mut().push_back(outgoing.reply_tx);
             None
         } else {
-            Some(outgoing.answer)
+            Some(outgoing.reply_tx)
         };
         for chunk in outgoing.frame.as_slice() {
             write.write_all(chunk).await?;
         }
         write.flush().await?;
-        if let Some(told) = unanswered {
+        if let Some(reply_tx) = write_notifier {
             // Who asked may have given up.
-            let _ = told.send(Bytes::new());
+            let _ = reply_tx.send(Bytes::new());
         }
-        tracing::trace!(correlation = outgoing.correlation, "request written");
+        tracing::trace!(correlation = outgoing.correlation_id, "request written");
     }
     Ok(())
 }
 
-async fn read_answers(read: impl AsyncRead + Unpin, waiting: &Waiting) -> std::io::Result<()> {
+async fn read_responses(read: impl AsyncRead + Unpin, in_flight: &InFlight) -> std::io::Result<()> {
     // What is missing of a large answer passes it by, and is not copied.
-    let mut read = BufReader::with_capacity(READ_BYTES, read);
-    let mut answer = BytesMut::new();
+    let mut read = BufReader::with_capacity(READ_BUFFER_BYTES, read);
+    let mut buffer = BytesMut::new();
     loop {
         let mut prefix = [0; frame::LENGTH_BYTES];
         read.read_exact(&mut prefix).await?;
@@ -422,23 +430,23 @@ async fn read_answers(read: impl AsyncRead + Unpin, waiting: &Waiting) -> std::i
                           a profile or --command-config that enables TLS";
             return Err(std::io::Error::new(ErrorKind::InvalidData, reason));
         }
-        let length = frame::length(&prefix, ANSWER_BYTES_MAX).map_err(std::io::Error::other)?;
+        let length = frame::length(&prefix, RESPONSE_BYTES_MAX).map_err(std::io::Error::other)?;
         let length = length.expect("the prefix was read whole");
         // Consecutive large responses reuse one buffer; a small one releases it.
-        if length <= READ_BYTES || !answer.try_reclaim(length) {
+        if length <= READ_BUFFER_BYTES || !buffer.try_reclaim(length) {
             // Untouched memory is cheap. Beyond this, the buffer grows with the bytes that arrive.
-            answer = BytesMut::with_capacity(length.min(ROOM_BYTES_MAX));
+            buffer = BytesMut::with_capacity(length.min(PREALLOCATE_BYTES_MAX));
         }
         let mut limited = (&mut read).take(length as u64);
-        while answer.len() < length {
-            if limited.read_buf(&mut answer).await? == 0 {
+        while buffer.len() < length {
+            if limited.read_buf(&mut buffer).await? == 0 {
                 return Err(ErrorKind::UnexpectedEof.into());
             }
         }
-        let Some(asker) = waiting.borrow_mut().pop_front() else {
+        let Some(reply_tx) = in_flight.borrow_mut().pop_front() else {
             return Err(std::io::Error::other("received a response without a request"));
         };
         // Who asked may have given up.
-        let _ = asker.send(answer.split().freeze());
+        let _ = reply_tx.send(buffer.split().freeze());
     }
 }

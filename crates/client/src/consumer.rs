@@ -19,13 +19,13 @@ use crate::cluster::Cluster;
 use crate::error::Error;
 
 /// The first version of Fetch that names topics by their id.
-const FETCH_BY_ID: i16 = 13;
+const TOPIC_ID_MIN_VERSION: i16 = 13;
 /// The first version of Fetch that compares leader epochs.
-const EPOCHS_SINCE: i16 = 12;
+const EPOCH_MIN_VERSION: i16 = 12;
 /// The first version of Fetch that says where the consumer is.
-const RACKS_SINCE: i16 = 11;
+const RACK_MIN_VERSION: i16 = 11;
 /// After so long the leader is asked again which replica is the nearest.
-const NEAREST_MAX: Duration = Duration::from_secs(300);
+const PREFERRED_REPLICA_TTL: Duration = Duration::from_secs(300);
 
 /// Which records of transactions are seen.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -51,7 +51,7 @@ pub struct ConsumerOptions {
     /// Which records of transactions are seen.
     pub isolation: Isolation,
     /// Where to go on when an offset is not there (any more); an error if `None`.
-    pub on_out_of_range: Option<crate::admin::OffsetAt>,
+    pub on_out_of_range: Option<crate::admin::OffsetSpec>,
     /// Where we are: the leader may send us to a replica there (KIP-392).
     pub rack: Option<String>,
     /// Whether to go back to where the log was truncated, if it has lost records that were read (KIP-320).
@@ -97,18 +97,18 @@ pub struct ConsumedRecord {
 /// Where a partition is read.
 #[derive(Clone, Copy, Debug, Default)]
 struct Position {
-    next: i64,
+    next_offset: i64,
     /// Behind the last record that may be read; -1 before the first answer.
-    end: i64,
+    end_offset: i64,
     /// The follower to read from that the leader has named, and until when.
-    nearest: Option<(i32, Duration)>,
+    preferred_replica: Option<(i32, Duration)>,
     /// The leader epoch of the batch before `next`, if that was read.
     last_epoch: Option<i32>,
 }
 
 impl Position {
-    fn at(next: i64) -> Self {
-        Self { next, end: -1, nearest: None, last_epoch: None }
+    fn new(next: i64) -> Self {
+        Self { next_offset: next, end_offset: -1, preferred_replica: None, last_epoch: None }
     }
 }
 
@@ -118,40 +118,43 @@ pub struct Consumer {
     options: ConsumerOptions,
     positions: BTreeMap<TopicPartition, Position>,
     /// Which partition comes first in the next request: a full answer must not starve the last.
-    turn: usize,
+    rotation: usize,
 }
 
 impl Consumer {
     /// A consumer without partitions.
     pub fn new(cluster: Cluster, options: ConsumerOptions) -> Self {
-        Self { cluster, options, positions: BTreeMap::new(), turn: 0 }
+        Self { cluster, options, positions: BTreeMap::new(), rotation: 0 }
     }
 
     /// Reads these partitions from these offsets on, and no others.
     pub fn assign(&mut self, offsets: BTreeMap<TopicPartition, i64>) {
-        let at = |(partition, next)| (partition, Position::at(next));
-        self.positions = offsets.into_iter().map(at).collect();
+        let position = |(partition, next)| (partition, Position::new(next));
+        self.positions = offsets.into_iter().map(position).collect();
     }
 
     /// Reads `partition` from `offset` on; adds it if it was not there.
     pub fn seek(&mut self, partition: TopicPartition, offset: i64) {
-        let position = self.positions.entry(partition).or_insert(Position::at(0));
-        (position.next, position.last_epoch) = (offset, None);
+        let position = self.positions.entry(partition).or_insert(Position::new(0));
+        (position.next_offset, position.last_epoch) = (offset, None);
     }
 
     /// The partitions with the offsets at which they are read next.
     pub fn positions(&self) -> BTreeMap<TopicPartition, i64> {
-        self.positions.iter().map(|(partition, at)| (partition.clone(), at.next)).collect()
+        self.positions
+            .iter()
+            .map(|(partition, position)| (partition.clone(), position.next_offset))
+            .collect()
     }
 
     /// Behind the last record that may be read, as of the last answer.
-    pub fn end(&self, partition: &TopicPartition) -> Option<i64> {
-        self.positions.get(partition).map(|at| at.end).filter(|end| *end >= 0)
+    pub fn end_offset(&self, partition: &TopicPartition) -> Option<i64> {
+        self.positions.get(partition).map(|position| position.end_offset).filter(|end| *end >= 0)
     }
 
     /// The follower that `partition` is read from, if it is not its leader.
-    pub fn nearest(&self, partition: &TopicPartition) -> Option<i32> {
-        self.positions.get(partition)?.nearest.map(|(id, _)| id)
+    pub fn preferred_replica(&self, partition: &TopicPartition) -> Option<i32> {
+        self.positions.get(partition)?.preferred_replica.map(|(id, _)| id)
     }
 
     /// Asks once; empty if nothing came within `max_wait`. Retriable refusals are waited out, for as
@@ -165,47 +168,48 @@ impl Consumer {
             return Ok(Vec::new());
         }
         let cluster = self.cluster.clone();
-        self.turn = self.turn.wrapping_add(1);
+        self.rotation = self.rotation.wrapping_add(1);
         cluster.retry_long_poll(async || self.poll_once().await).await
     }
 
     async fn poll_once(&mut self) -> Result<Vec<ConsumedRecord>, Error> {
-        let (by_leader, ids) = self.by_leader().await?;
-        let asked = by_leader.into_iter().map(|(broker, partitions)| {
-            let answer = self.fetch(broker, partitions, &ids);
-            async move { (broker, answer.await) }
+        let (by_broker, topic_ids) = self.group_by_broker().await?;
+        let fetches = by_broker.into_iter().map(|(broker, partitions)| {
+            let response = self.fetch(broker, partitions, &topic_ids);
+            async move { (broker, response.await) }
         });
-        let answers = join_all(asked).await;
-        let mut answered = Vec::new();
-        let mut failure = None;
-        for (broker, answer) in answers {
-            match answer {
-                Ok(answer) => answered.extend(answer),
+        let responses = join_all(fetches).await;
+        let mut fetched = Vec::new();
+        let mut first_error = None;
+        for (broker, response) in responses {
+            match response {
+                Ok(response) => fetched.extend(response),
                 Err(error) => {
-                    self.leave(broker);
-                    failure = failure.or(Some(error));
+                    self.clear_preferred_replica(broker);
+                    first_error = first_error.or(Some(error));
                 }
             }
         }
-        answered.retain(|(partition, data)| !self.goes_elsewhere(partition, data));
+        fetched.retain(|(partition, data)| !self.update_preferred_replica(partition, data));
         // First what waits: a caller that gives up meanwhile has lost no record.
-        for (partition, data) in &answered {
+        for (partition, data) in &fetched {
             if data.error_code == ErrorCode::OffsetOutOfRange.number() {
-                failure = failure.or(self.go_back_in_range(partition).await.err());
+                first_error = first_error.or(self.reset_offset(partition).await.err());
             }
         }
         let mut records = Vec::new();
-        for (partition, data) in &answered {
+        for (partition, data) in &fetched {
             if data.error_code != ErrorCode::OffsetOutOfRange.number() {
-                failure = failure.or(self.take(partition, data, &mut records).err());
+                first_error =
+                    first_error.or(self.process_partition(partition, data, &mut records).err());
             }
         }
-        match failure {
+        match first_error {
             // What was read goes out first; the failure comes again with the next call.
             Some(error) if records.is_empty() => Err(error),
             Some(error) => {
                 tracing::debug!(%error, "a partition could not be read");
-                self.cluster.forget();
+                self.cluster.invalidate_cache();
                 Ok(records)
             }
             None => Ok(records),
@@ -213,67 +217,75 @@ impl Consumer {
     }
 
     /// Has the leader asked again for what was read from this broker.
-    fn leave(&mut self, broker: i32) {
-        for at in self.positions.values_mut() {
-            at.nearest = at.nearest.filter(|(nearest, _)| *nearest != broker);
+    fn clear_preferred_replica(&mut self, broker: i32) {
+        for position in self.positions.values_mut() {
+            position.preferred_replica = position.preferred_replica.filter(|(id, _)| *id != broker);
         }
     }
 
     /// Whether the next answer is to come from another replica: from one that is nearer, or from the leader
     /// because the nearer one refuses.
-    fn goes_elsewhere(&mut self, partition: &TopicPartition, data: &PartitionData) -> bool {
+    fn update_preferred_replica(
+        &mut self,
+        partition: &TopicPartition,
+        data: &PartitionData,
+    ) -> bool {
         let now = self.cluster.world().clock.tick();
-        let Some(at) = self.positions.get_mut(partition) else { return false };
+        let Some(position) = self.positions.get_mut(partition) else { return false };
         if data.preferred_read_replica >= 0 {
-            at.nearest = Some((data.preferred_read_replica, now + NEAREST_MAX));
+            position.preferred_replica =
+                Some((data.preferred_read_replica, now + PREFERRED_REPLICA_TTL));
             return true;
         }
-        data.error_code != 0 && at.nearest.take().is_some()
+        data.error_code != 0 && position.preferred_replica.take().is_some()
     }
 
-    async fn by_leader(
+    async fn group_by_broker(
         &self,
     ) -> Result<(BTreeMap<i32, Vec<TopicPartition>>, BTreeMap<String, Uuid>), Error> {
-        let mut by_leader: BTreeMap<i32, Vec<TopicPartition>> = BTreeMap::new();
-        let mut ids = BTreeMap::new();
+        let mut by_broker: BTreeMap<i32, Vec<TopicPartition>> = BTreeMap::new();
+        let mut topic_ids = BTreeMap::new();
         let now = self.cluster.world().clock.tick();
-        let from = self.turn % self.positions.len();
-        for partition in self.positions.keys().cycle().skip(from).take(self.positions.len()) {
+        let first = self.rotation % self.positions.len();
+        for partition in self.positions.keys().cycle().skip(first).take(self.positions.len()) {
             let topic = self.cluster.topic(&partition.topic, false).await?;
-            let found = topic.partitions.get(&partition.partition).ok_or_else(|| {
-                Error::refused(partition.to_string(), ErrorCode::UnknownTopicOrPartition)
-            })?;
-            let leader = found.leader.ok_or_else(|| {
+            let partition_metadata =
+                topic.partitions.get(&partition.partition).ok_or_else(|| {
+                    Error::refused(partition.to_string(), ErrorCode::UnknownTopicOrPartition)
+                })?;
+            let leader = partition_metadata.leader.ok_or_else(|| {
                 Error::refused(partition.to_string(), ErrorCode::LeaderNotAvailable)
             })?;
-            ids.insert(partition.topic.clone(), topic.id);
-            let nearest = self.positions[partition].nearest.filter(|(_, until)| now < *until);
-            let leader = nearest.map_or(leader, |(id, _)| id);
-            by_leader.entry(leader).or_default().push(partition.clone());
+            topic_ids.insert(partition.topic.clone(), topic.id);
+            let preferred_replica = self.positions[partition]
+                .preferred_replica
+                .filter(|(_, expires_at)| now < *expires_at);
+            let leader = preferred_replica.map_or(leader, |(id, _)| id);
+            by_broker.entry(leader).or_default().push(partition.clone());
         }
-        Ok((by_leader, ids))
+        Ok((by_broker, topic_ids))
     }
 
     async fn fetch(
         &self,
         leader: i32,
         partitions: Vec<TopicPartition>,
-        ids: &BTreeMap<String, Uuid>,
+        topic_ids: &BTreeMap<String, Uuid>,
     ) -> Result<Vec<(TopicPartition, PartitionData)>, Error> {
         let connection = self.cluster.broker(leader).await?;
-        let has_ids = ids.values().all(|id| !id.is_zero());
-        let newest = if has_ids { i16::MAX } else { FETCH_BY_ID - 1 };
-        let version = connection.version::<FetchRequest>(newest)?;
+        let has_ids = topic_ids.values().all(|id| !id.is_zero());
+        let max_version = if has_ids { i16::MAX } else { TOPIC_ID_MIN_VERSION - 1 };
+        let version = connection.version::<FetchRequest>(max_version)?;
         // A topic's partitions may stand apart because of the turn; each run is an entry of its own.
         let mut topics: Vec<FetchTopic> = Vec::new();
         for partition in &partitions {
-            let at = self.positions[partition];
+            let position = self.positions[partition];
             let entry = FetchPartition {
                 partition: partition.partition,
-                fetch_offset: at.next,
-                last_fetched_epoch: at
+                fetch_offset: position.next_offset,
+                last_fetched_epoch: position
                     .last_epoch
-                    .filter(|_| self.options.detects_truncation && version >= EPOCHS_SINCE)
+                    .filter(|_| self.options.detects_truncation && version >= EPOCH_MIN_VERSION)
                     .unwrap_or(-1),
                 partition_max_bytes: self.options.partition_max_bytes,
                 ..Default::default()
@@ -282,7 +294,7 @@ impl Consumer {
                 Some(topic) => topic.partitions.push(entry),
                 None => topics.push(FetchTopic {
                     topic: Str::from(&partition.topic),
-                    topic_id: ids[&partition.topic],
+                    topic_id: topic_ids[&partition.topic],
                     partitions: vec![entry],
                     ..Default::default()
                 }),
@@ -295,19 +307,22 @@ impl Consumer {
             isolation_level: i8::from(self.options.isolation == Isolation::Committed),
             session_epoch: -1,
             rack_id: match &self.options.rack {
-                Some(rack) if version >= RACKS_SINCE => Str::from(rack),
+                Some(rack) if version >= RACK_MIN_VERSION => Str::from(rack),
                 _ => Str::default(),
             },
             topics,
             ..Default::default()
         };
         let timeout = self.cluster.options().request_timeout.saturating_add(self.options.max_wait);
-        let answer = connection.ask_at(&body, version, timeout).await?;
-        Error::check(answer.error_code, || format!("a fetch from broker {leader}"), None)?;
-        let mut found = Vec::new();
-        for topic in answer.responses {
-            let name = if version >= FETCH_BY_ID {
-                ids.iter().find(|(_, id)| **id == topic.topic_id).map(|(name, _)| name.clone())
+        let response = connection.send_with_version(&body, version, timeout).await?;
+        Error::check(response.error_code, || format!("a fetch from broker {leader}"), None)?;
+        let mut fetched = Vec::new();
+        for topic in response.responses {
+            let name = if version >= TOPIC_ID_MIN_VERSION {
+                topic_ids
+                    .iter()
+                    .find(|(_, id)| **id == topic.topic_id)
+                    .map(|(name, _)| name.clone())
             } else {
                 Some(topic.topic.to_string())
             };
@@ -315,24 +330,24 @@ impl Consumer {
             for data in topic.partitions {
                 let partition = TopicPartition::new(&name, data.partition_index);
                 if partitions.contains(&partition) {
-                    found.push((partition, data));
+                    fetched.push((partition, data));
                 }
             }
         }
-        Ok(found)
+        Ok(fetched)
     }
 
     /// Moves the position of a partition whose offset is not there, if that is wanted.
-    async fn go_back_in_range(&mut self, partition: &TopicPartition) -> Result<(), Error> {
-        let next = self.positions[partition].next;
-        let Some(at) = self.options.on_out_of_range else {
-            let about = format!("{partition} at offset {next}");
-            return Err(Error::refused(about, ErrorCode::OffsetOutOfRange));
+    async fn reset_offset(&mut self, partition: &TopicPartition) -> Result<(), Error> {
+        let next = self.positions[partition].next_offset;
+        let Some(reset_to) = self.options.on_out_of_range else {
+            let context = format!("{partition} at offset {next}");
+            return Err(Error::refused(context, ErrorCode::OffsetOutOfRange));
         };
         let admin = crate::Admin::new(self.cluster.clone());
-        let of = BTreeSet::from([partition.clone()]);
-        let found = admin.offsets_or_end(at, &of, self.options.isolation).await?;
-        if let Some(offset) = found.get(partition) {
+        let partitions = BTreeSet::from([partition.clone()]);
+        let offsets = admin.offsets_or_end(reset_to, &partitions, self.options.isolation).await?;
+        if let Some(offset) = offsets.get(partition) {
             tracing::warn!("{partition}: offset {next} is out of range; resetting to {offset}");
             self.seek(partition.clone(), *offset);
         }
@@ -340,13 +355,13 @@ impl Consumer {
     }
 
     /// Takes the records of one partition and moves its position behind them.
-    fn take(
+    fn process_partition(
         &mut self,
         partition: &TopicPartition,
         data: &PartitionData,
         records: &mut Vec<ConsumedRecord>,
     ) -> Result<(), Error> {
-        let next = self.positions[partition].next;
+        let next = self.positions[partition].next_offset;
         Error::check(data.error_code, || format!("{partition} at offset {next}"), None)?;
         let position = self.positions.get_mut(partition).expect("only what is assigned is taken");
         if data.diverging_epoch.end_offset >= 0 {
@@ -356,10 +371,10 @@ impl Consumer {
                     "{partition}: the log was truncated; going back from offset {next} to {end}"
                 );
             }
-            (position.next, position.last_epoch) = (end, None);
+            (position.next_offset, position.last_epoch) = (end, None);
             return Ok(());
         }
-        position.end = match self.options.isolation {
+        position.end_offset = match self.options.isolation {
             Isolation::Uncommitted => data.high_watermark,
             Isolation::Committed if data.last_stable_offset >= 0 => data.last_stable_offset,
             Isolation::Committed => data.high_watermark,
@@ -371,10 +386,10 @@ impl Consumer {
             Isolation::Committed => data.aborted_transactions.as_deref().unwrap_or(&[]),
             Isolation::Uncommitted => &[],
         };
-        let unpacked = unpack(partition, position.next, &bytes, aborted, records);
-        position.next = unpacked?;
+        let next_offset = decode_batches(partition, position.next_offset, &bytes, aborted, records);
+        position.next_offset = next_offset?;
         let headers = Batches::new(&bytes).map_while(Result::ok).map(|it| *it.header());
-        let last = headers.take_while(|it| it.next_offset() <= position.next).last();
+        let last = headers.take_while(|it| it.next_offset() <= position.next_offset).last();
         position.last_epoch = last.map(|it| it.leader_epoch).or(position.last_epoch);
         Ok(())
     }
@@ -382,120 +397,129 @@ impl Consumer {
 
 /// Unpacks batches from `next` on into `records`; gives back the offset to read next. The last batch of
 /// an answer may be cut: it comes whole with the next. Nothing is handed out if a batch is damaged.
-pub(crate) fn unpack(
+pub(crate) fn decode_batches(
     partition: &TopicPartition,
     next: i64,
     bytes: &Bytes,
     aborted: &[AbortedTransaction],
     records: &mut Vec<ConsumedRecord>,
 ) -> Result<i64, Error> {
-    let had = records.len();
-    let mut walk = Walk { partition, next, aborted: Aborted::new(aborted), records };
+    let initial_len = records.len();
+    let mut decoder = BatchDecoder {
+        partition,
+        next_offset: next,
+        aborted: AbortedTransactions::new(aborted),
+        records,
+    };
     for batch in Batches::new(bytes) {
-        let taken = match batch {
-            Ok(batch) => walk.batch(bytes, batch),
-            Err(wire::record::BatchError::Cut { .. }) => break,
+        let result = match batch {
+            Ok(batch) => decoder.decode(bytes, batch),
+            Err(wire::record::BatchError::Truncated { .. }) => break,
             Err(error) => Err(error.to_string()),
         };
-        if let Err(reason) = taken {
-            let (partition, offset) = (partition.to_string(), walk.next);
-            if walk.records.len() > had {
+        if let Err(reason) = result {
+            let (partition, offset) = (partition.to_string(), decoder.next_offset);
+            if decoder.records.len() > initial_len {
                 // Hand out what came before it; the damage comes first the next time.
                 break;
             }
-            return Err(Error::BadBatch { partition, offset, reason });
+            return Err(Error::CorruptBatch { partition, offset, reason });
         }
     }
-    Ok(walk.next)
+    Ok(decoder.next_offset)
 }
 
-struct Walk<'a> {
+struct BatchDecoder<'a> {
     partition: &'a TopicPartition,
-    next: i64,
-    aborted: Aborted<'a>,
+    next_offset: i64,
+    aborted: AbortedTransactions<'a>,
     records: &'a mut Vec<ConsumedRecord>,
 }
 
-impl Walk<'_> {
-    fn batch(&mut self, answer: &Bytes, batch: Batch<'_>) -> Result<(), String> {
+impl BatchDecoder<'_> {
+    fn decode(&mut self, response: &Bytes, batch: Batch<'_>) -> Result<(), String> {
         batch.verify().map_err(|error| error.to_string())?;
         let header = *batch.header();
-        let unpacked = batch.records(Limits::default()).map_err(|error| error.to_string())?;
-        let is_aborted = header.is_transactional() && self.aborted.covers(&header);
+        let decompressed = batch.records(Limits::default()).map_err(|error| error.to_string())?;
+        let is_aborted = header.is_transactional() && self.aborted.is_aborted(&header);
         if header.is_control() {
-            let first = unpacked.iter().next().transpose().map_err(|error| error.to_string())?;
+            let first =
+                decompressed.iter().next().transpose().map_err(|error| error.to_string())?;
             let kind = first.and_then(|record| record.key).and_then(ControlType::from_key);
             if kind == Some(ControlType::Abort) {
-                self.aborted.end(header.producer_id);
+                self.aborted.on_abort_marker(header.producer_id);
             }
         } else if !is_aborted {
             // An unpacked batch is a buffer of its own: its records share one copy of it.
-            let whole = if unpacked.bytes().as_ptr() == batch.payload().as_ptr() {
-                answer.slice_ref(batch.payload())
+            let buffer = if decompressed.bytes().as_ptr() == batch.payload().as_ptr() {
+                response.slice_ref(batch.payload())
             } else {
-                Bytes::copy_from_slice(unpacked.bytes())
+                Bytes::copy_from_slice(decompressed.bytes())
             };
-            let mark = self.records.len();
-            for record in &unpacked {
-                let record = record.inspect_err(|_| self.records.truncate(mark));
+            let initial_len = self.records.len();
+            for record in &decompressed {
+                let record = record.inspect_err(|_| self.records.truncate(initial_len));
                 let record = record.map_err(|error| error.to_string())?;
-                if record.offset < self.next {
+                if record.offset < self.next_offset {
                     continue;
                 }
-                let part = |slice: &[u8]| part_of(&whole, unpacked.bytes(), slice);
+                let to_bytes = |slice: &[u8]| shared_slice(&buffer, decompressed.bytes(), slice);
                 self.records.push(ConsumedRecord {
                     topic: self.partition.topic.clone(),
                     partition: self.partition.partition,
                     offset: record.offset,
                     leader_epoch: header.leader_epoch,
                     timestamp: record.timestamp,
-                    key: record.key.map(part),
-                    value: record.value.map(part),
-                    headers: record.headers().map(|h| (part(h.key), h.value.map(part))).collect(),
+                    key: record.key.map(to_bytes),
+                    value: record.value.map(to_bytes),
+                    headers: record
+                        .headers()
+                        .map(|h| (to_bytes(h.key), h.value.map(to_bytes)))
+                        .collect(),
                 });
             }
         }
-        self.next = self.next.max(header.next_offset());
+        self.next_offset = self.next_offset.max(header.next_offset());
         Ok(())
     }
 }
 
 /// `slice`, which lies within `bytes`, as a part of `whole`, which holds the same bytes.
-fn part_of(whole: &Bytes, bytes: &[u8], slice: &[u8]) -> Bytes {
+fn shared_slice(buffer: &Bytes, bytes: &[u8], slice: &[u8]) -> Bytes {
     if slice.is_empty() {
         return Bytes::new();
     }
-    let from = slice.as_ptr() as usize - bytes.as_ptr() as usize;
-    whole.slice(from..from + slice.len())
+    let start = slice.as_ptr() as usize - bytes.as_ptr() as usize;
+    buffer.slice(start..start + slice.len())
 }
 
 /// Which producers' transactions are aborted where the walk stands.
-struct Aborted<'a> {
+struct AbortedTransactions<'a> {
     /// Not begun yet, by first offset.
-    ahead: std::collections::VecDeque<&'a AbortedTransaction>,
-    open: BTreeSet<i64>,
+    pending: std::collections::VecDeque<&'a AbortedTransaction>,
+    active_producers: BTreeSet<i64>,
 }
 
-impl<'a> Aborted<'a> {
+impl<'a> AbortedTransactions<'a> {
     fn new(aborted: &'a [AbortedTransaction]) -> Self {
-        let mut ahead: Vec<_> = aborted.iter().collect();
-        ahead.sort_by_key(|transaction| transaction.first_offset);
-        Self { ahead: ahead.into(), open: BTreeSet::new() }
+        let mut pending: Vec<_> = aborted.iter().collect();
+        pending.sort_by_key(|transaction| transaction.first_offset);
+        Self { pending: pending.into(), active_producers: BTreeSet::new() }
     }
 
-    fn covers(&mut self, header: &wire::record::Header) -> bool {
-        while let Some(next) = self.ahead.front() {
+    fn is_aborted(&mut self, header: &wire::record::Header) -> bool {
+        while let Some(next) = self.pending.front() {
             if next.first_offset > header.last_offset() {
                 break;
             }
-            self.open.insert(next.producer_id);
-            self.ahead.pop_front();
+            self.active_producers.insert(next.producer_id);
+            self.pending.pop_front();
         }
-        self.open.contains(&header.producer_id)
+        self.active_producers.contains(&header.producer_id)
     }
 
-    fn end(&mut self, producer_id: i64) {
-        self.open.remove(&producer_id);
+    fn on_abort_marker(&mut self, producer_id: i64) {
+        self.active_producers.remove(&producer_id);
     }
 }
 
@@ -517,7 +541,7 @@ mod tests {
     fn read(next: i64, bytes: Vec<u8>, aborted: &[AbortedTransaction]) -> (i64, Vec<String>) {
         let mut records = Vec::new();
         let partition = TopicPartition::new("t", 0);
-        let next = unpack(&partition, next, &bytes.into(), aborted, &mut records).unwrap();
+        let next = decode_batches(&partition, next, &bytes.into(), aborted, &mut records).unwrap();
         let show = |record: &ConsumedRecord| {
             let value = record.value.as_ref().map(|v| String::from_utf8_lossy(v).into_owned());
             format!("{}={}", record.offset, value.unwrap_or_default())
@@ -526,7 +550,7 @@ mod tests {
     }
 
     #[test]
-    fn records_before_the_position_are_not_handed_out_again() {
+    fn records_before_the_position_are_skipped() {
         for codec in [Codec::None, Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd] {
             let bytes = batch(10, codec, &["a", "b", "c"]).finish().to_vec();
             assert_eq!(read(11, bytes, &[]), (13, vec!["11=b".to_owned(), "12=c".to_owned()]));
@@ -534,7 +558,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cut_batch_waits_for_the_next_answer() {
+    fn truncated_batch_is_left_for_the_next_fetch() {
         let mut bytes = batch(0, Codec::None, &["a"]).finish().to_vec();
         let second = batch(1, Codec::None, &["b"]).finish();
         bytes.extend_from_slice(&second[..second.len() - 1]);
@@ -542,11 +566,11 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_batch_is_an_error_that_names_the_partition() {
+    fn corrupt_batch_error_names_the_partition() {
         let mut bytes = batch(0, Codec::None, &["a"]).finish().to_vec();
         *bytes.last_mut().unwrap() ^= 1;
         let partition = TopicPartition::new("t", 0);
-        let error = unpack(&partition, 0, &bytes.into(), &[], &mut Vec::new()).unwrap_err();
+        let error = decode_batches(&partition, 0, &bytes.into(), &[], &mut Vec::new()).unwrap_err();
         assert!(error.to_string().starts_with("t-0: a batch at offset 0"), "{error}");
     }
 
@@ -562,7 +586,7 @@ mod tests {
         bytes.extend_from_slice(&batch(1, Codec::None, &["other"]).finish());
         let marker = EndMarker { kind: ControlType::Abort, coordinator_epoch: 0 };
         let mut end = BatchBuilder::end_marker(5, 0, marker, 7);
-        wire::record::batch::stamp(&mut end, 2, 0);
+        wire::record::batch::set_offset_and_epoch(&mut end, 2, 0);
         bytes.extend_from_slice(&end);
         bytes.extend_from_slice(&transaction(3, "kept"));
         let aborted =

@@ -49,7 +49,7 @@ pub enum Error {
     },
     /// The answer cannot be read.
     #[error("{address} sent a malformed {api} response: {source}")]
-    BadAnswer {
+    MalformedResponse {
         /// `host:port`.
         address: String,
         /// What was asked.
@@ -59,29 +59,29 @@ pub enum Error {
     },
     /// The question cannot be put at the version that the broker speaks.
     #[error("cannot encode the {api} request: {source}")]
-    BadQuestion {
+    EncodeRequest {
         /// What was to be asked.
         api: ApiKey,
         /// What is wrong with it.
         source: EncodeError,
     },
     /// The broker lacks the API, or all versions of it that we have.
-    #[error("{address} does not support {api}{}", versions(ours, theirs.as_ref()))]
+    #[error("{address} does not support {api}{}", format_versions(client_versions, broker_versions.as_ref()))]
     Unsupported {
         /// `host:port`.
         address: String,
         /// What was to be asked.
         api: ApiKey,
         /// The versions that we speak.
-        ours: RangeInclusive<i16>,
+        client_versions: RangeInclusive<i16>,
         /// The versions that it speaks, if any.
-        theirs: Option<RangeInclusive<i16>>,
+        broker_versions: Option<RangeInclusive<i16>>,
     },
     /// The broker said no.
-    #[error("{about}: {}", said(*code, message.as_deref()))]
+    #[error("{context}: {}", format_broker_error(*code, message.as_deref()))]
     Refused {
         /// What it was about: a topic, a partition, a group.
-        about: String,
+        context: String,
         /// Why, as a code.
         code: ErrorCode,
         /// Why, in the broker's words, if it had any.
@@ -89,7 +89,7 @@ pub enum Error {
     },
     /// A batch of records is damaged.
     #[error("{partition}: a batch at offset {offset} cannot be read: {reason}")]
-    BadBatch {
+    CorruptBatch {
         /// `topic-partition`.
         partition: String,
         /// Where reading stood.
@@ -98,31 +98,34 @@ pub enum Error {
         reason: String,
     },
     /// The producer was told to wait longer than its `delivery_timeout` for an earlier batch.
-    #[error("{partition}: not delivered within {} ms: {last}", after.as_millis())]
+    #[error("{partition}: not delivered within {} ms: {last_error}", after.as_millis())]
     NotDelivered {
         /// `topic-partition`.
         partition: String,
         /// How long it was tried.
         after: Duration,
         /// What went wrong last.
-        last: String,
+        last_error: String,
     },
 }
 
-fn versions(ours: &RangeInclusive<i16>, theirs: Option<&RangeInclusive<i16>>) -> String {
-    match theirs {
-        Some(theirs) => format!(
+fn format_versions(
+    client_versions: &RangeInclusive<i16>,
+    broker_versions: Option<&RangeInclusive<i16>>,
+) -> String {
+    match broker_versions {
+        Some(broker_versions) => format!(
             " in a compatible version: the client supports {} to {}, the broker {} to {}",
-            ours.start(),
-            ours.end(),
-            theirs.start(),
-            theirs.end()
+            client_versions.start(),
+            client_versions.end(),
+            broker_versions.start(),
+            broker_versions.end()
         ),
         None => String::new(),
     }
 }
 
-fn said(code: ErrorCode, message: Option<&str>) -> String {
+fn format_broker_error(code: ErrorCode, message: Option<&str>) -> String {
     match message.map(str::trim).filter(|message| !message.is_empty()) {
         Some(message) => format!("{message} ({})", code.name()),
         None => format!("{} ({})", code.text(), code.name()),
@@ -133,7 +136,7 @@ impl Error {
     /// The broker's no to `number`, or `Ok` if it is 0.
     pub(crate) fn check(
         number: i16,
-        about: impl FnOnce() -> String,
+        context: impl FnOnce() -> String,
         message: Option<&wire::Str>,
     ) -> Result<(), Self> {
         if number == 0 {
@@ -147,12 +150,12 @@ impl Error {
                 Some(message.unwrap_or_else(|| format!("unknown error code {number}"))),
             ),
         };
-        Err(Self::Refused { about: about(), code, message })
+        Err(Self::Refused { context: context(), code, message })
     }
 
     /// The broker's no, in our words.
-    pub(crate) fn refused(about: impl Into<String>, code: ErrorCode) -> Self {
-        Self::Refused { about: about.into(), code, message: None }
+    pub(crate) fn refused(context: impl Into<String>, code: ErrorCode) -> Self {
+        Self::Refused { context: context.into(), code, message: None }
     }
 
     /// The code that a broker gave, if one did.
@@ -164,10 +167,10 @@ impl Error {
             | Self::Unreachable { .. }
             | Self::Disconnected { .. }
             | Self::TimedOut { .. }
-            | Self::BadAnswer { .. }
-            | Self::BadQuestion { .. }
+            | Self::MalformedResponse { .. }
+            | Self::EncodeRequest { .. }
             | Self::Unsupported { .. }
-            | Self::BadBatch { .. }
+            | Self::CorruptBatch { .. }
             | Self::NotDelivered { .. } => None,
         }
     }
@@ -179,10 +182,10 @@ impl Error {
             Self::Refused { code, .. } => code.is_retriable(),
             Self::BadAddress(_)
             | Self::Authentication { .. }
-            | Self::BadAnswer { .. }
-            | Self::BadQuestion { .. }
+            | Self::MalformedResponse { .. }
+            | Self::EncodeRequest { .. }
             | Self::Unsupported { .. }
-            | Self::BadBatch { .. }
+            | Self::CorruptBatch { .. }
             | Self::NotDelivered { .. } => false,
         }
     }
@@ -207,18 +210,18 @@ impl Error {
             Self::Disconnected { .. } => Some(
                 "check that this is a Kafka listener and whether it needs TLS or SASL, and see the server's log",
             ),
-            Self::NotDelivered { last, .. } if last.contains("; hint: ") => None,
+            Self::NotDelivered { last_error, .. } if last_error.contains("; hint: ") => None,
             Self::NotDelivered { .. } => Some("run `klamm doctor` to find the cause"),
             Self::TimedOut { .. } => {
                 Some("the broker may be overloaded or still starting; see its log")
             }
-            Self::BadAnswer { .. } => Some("check that this is a plaintext Kafka listener"),
+            Self::MalformedResponse { .. } => Some("check that this is a plaintext Kafka listener"),
             Self::Unsupported { .. } => Some("the broker is too old, or lacks this feature"),
-            Self::BadBatch { .. } => Some(
+            Self::CorruptBatch { .. } => Some(
                 "the data was corrupted in transit or on disk; inspect the partition with \
                      `klamm doctor log`",
             ),
-            Self::BadQuestion { .. } => Some("the broker is too old for one of the options"),
+            Self::EncodeRequest { .. } => Some("the broker is too old for one of the options"),
             Self::Refused { code, .. } => hint_for(*code),
         }
     }
@@ -272,14 +275,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_code_that_is_new_to_us_is_named_and_not_lost() {
+    fn unknown_error_code_is_included_in_the_message() {
         let error = Error::check(9999, || "topic x".to_owned(), None).unwrap_err();
         assert!(error.to_string().contains("9999"), "{error}");
         assert_eq!(Error::check(0, || unreachable!(), None), Ok(()));
     }
 
     #[test]
-    fn a_refusal_says_the_brokers_words_and_the_code() {
+    fn broker_error_shows_its_message_and_code() {
         let message = wire::Str::from("no such key");
         let error = Error::check(40, || "topic x".to_owned(), Some(&message)).unwrap_err();
         assert_eq!(error.to_string(), "topic x: no such key (INVALID_CONFIG)");

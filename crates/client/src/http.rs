@@ -56,7 +56,7 @@ mod tests {
 
     use super::*;
 
-    async fn answered_with(bytes: &str) -> io::Result<String> {
+    async fn get_with_response(bytes: &str) -> io::Result<String> {
         let (client, mut server) = tokio::io::duplex(1024);
         let serve = async move {
             server.read_u8().await.unwrap();
@@ -68,10 +68,13 @@ mod tests {
     #[tokio::test]
     async fn only_complete_responses_are_returned() {
         let chunked = "HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n2\r\nab\r\n0\r\n\r\n";
-        assert_eq!(answered_with(chunked).await.unwrap(), "ab");
-        assert_eq!(answered_with("HTTP/1.0 200 OK\r\n\r\na\r\n\r\n").await.unwrap(), "a\r\n\r\n");
-        for bad in ["", "SSH-2.0", "HTTP/1.1 200 OK\r\ncontent-length: 9\r\n\r\nab"] {
-            assert!(answered_with(bad).await.is_err(), "{bad}");
+        assert_eq!(get_with_response(chunked).await.unwrap(), "ab");
+        assert_eq!(
+            get_with_response("HTTP/1.0 200 OK\r\n\r\na\r\n\r\n").await.unwrap(),
+            "a\r\n\r\n"
+        );
+        for malformed in ["", "SSH-2.0", "HTTP/1.1 200 OK\r\ncontent-length: 9\r\n\r\nab"] {
+            assert!(get_with_response(malformed).await.is_err(), "{malformed}");
         }
     }
 }

@@ -21,7 +21,7 @@ pub(crate) async fn log_in(
     let mechanism = login.mechanism().name();
     let request =
         SaslHandshakeRequest { mechanism: Str::from_static(mechanism), ..Default::default() };
-    let response = connection.ask_at(&request, 1, CONNECT_TIMEOUT).await?;
+    let response = connection.send_with_version(&request, 1, CONNECT_TIMEOUT).await?;
     match ErrorCode::from_number(response.error_code) {
         Some(ErrorCode::None) => {}
         Some(ErrorCode::UnsupportedSaslMechanism) => {
@@ -34,7 +34,7 @@ pub(crate) async fn log_in(
     }
     let send = async |message: String| {
         let request = SaslAuthenticateRequest { auth_bytes: message.into(), ..Default::default() };
-        match connection.ask(&request, CONNECT_TIMEOUT).await? {
+        match connection.send(&request, CONNECT_TIMEOUT).await? {
             response if response.error_code == 0 => Ok(response),
             response => Err(failed(response.error_message.unwrap_or_default().to_string())),
         }
@@ -45,7 +45,7 @@ pub(crate) async fn log_in(
         }
         Login::Password { scram: Some(hash), user, password } => {
             let client =
-                scram::Client { hash: *hash, user, password, nonce: &scram::nonce(&*world.dice) };
+                scram::Client { hash: *hash, user, password, nonce: &scram::nonce(&*world.rng) };
             let challenge = send(client.first()).await?.auth_bytes;
             let (proof, expected) =
                 client.respond(&challenge).map_err(|error| failed(error.to_string()))?;

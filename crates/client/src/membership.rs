@@ -22,16 +22,16 @@ use wire::{
 };
 
 use crate::admin::offsets::commit_topics;
-use crate::admin::{Admin, Committed, OffsetAt, groups};
+use crate::admin::{Admin, CommittedOffset, OffsetSpec, groups};
 use crate::cluster::Cluster;
 use crate::consumer::{ConsumedRecord, Consumer, ConsumerOptions};
 use crate::error::Error;
 use crate::{TopicPartition, assignor};
 
 /// How often who reads a topic looks whether it has got more partitions.
-pub const PARTITIONS_EVERY: Duration = Duration::from_secs(5);
+pub const PARTITION_REFRESH_INTERVAL: Duration = Duration::from_secs(5);
 /// The newest version of LeaveGroup that names one member.
-const LEAVE_ONE: i16 = 2;
+const LEAVE_SINGLE_MEMBER_MAX_VERSION: i16 = 2;
 /// The pause before joining again when another rebalance has started.
 const REJOIN_BACKOFF: Duration = Duration::from_millis(50);
 const PROTOCOL_TYPE: &str = "consumer";
@@ -55,7 +55,7 @@ pub struct GroupOptions {
     /// How often offsets are committed by [`GroupConsumer::poll`]; never if `None`.
     pub commit_interval: Option<Duration>,
     /// Where a partition begins that has no committed offset.
-    pub start: OffsetAt,
+    pub start: OffsetSpec,
 }
 
 impl GroupOptions {
@@ -69,14 +69,14 @@ impl GroupOptions {
             rebalance_timeout: Duration::from_secs(60),
             heartbeat_interval: Duration::from_secs(3),
             commit_interval: Some(Duration::from_secs(5)),
-            start: OffsetAt::Latest,
+            start: OffsetSpec::Latest,
         }
     }
 }
 
 /// What heartbeats and the member share.
 #[derive(Default)]
-struct Standing {
+struct MemberState {
     /// The coordinator wants the members to join again, or has forgotten this one.
     must_rejoin: Cell<bool>,
     member_id: RefCell<Str>,
@@ -88,14 +88,14 @@ pub struct GroupConsumer {
     cluster: Cluster,
     options: GroupOptions,
     consumer: Consumer,
-    standing: Rc<Standing>,
+    state: Rc<MemberState>,
     is_joined: bool,
     heartbeats: Option<tokio::task::JoinHandle<()>>,
     committed: BTreeMap<TopicPartition, i64>,
-    commit_at: Duration,
+    next_commit_at: Duration,
     /// The partitions of each topic that this member has shared out; none if another did.
-    shared_out: BTreeMap<String, Vec<i32>>,
-    look_at: Duration,
+    assignment_snapshot: BTreeMap<String, Vec<i32>>,
+    next_refresh_at: Duration,
 }
 
 impl Drop for GroupConsumer {
@@ -106,19 +106,19 @@ impl Drop for GroupConsumer {
 
 impl GroupConsumer {
     /// A member that has not joined yet; the first [`GroupConsumer::poll`] does.
-    pub fn new(cluster: Cluster, options: GroupOptions, reading: ConsumerOptions) -> Self {
-        let consumer = Consumer::new(cluster.clone(), reading);
+    pub fn new(cluster: Cluster, options: GroupOptions, consumer_options: ConsumerOptions) -> Self {
+        let consumer = Consumer::new(cluster.clone(), consumer_options);
         Self {
             cluster,
             options,
             consumer,
-            standing: Rc::default(),
+            state: Rc::default(),
             is_joined: false,
             heartbeats: None,
             committed: BTreeMap::new(),
-            commit_at: Duration::ZERO,
-            shared_out: BTreeMap::new(),
-            look_at: Duration::ZERO,
+            next_commit_at: Duration::ZERO,
+            assignment_snapshot: BTreeMap::new(),
+            next_refresh_at: Duration::ZERO,
         }
     }
 
@@ -136,8 +136,8 @@ impl GroupConsumer {
     }
 
     /// Behind the last record of `partition` that may be read, as of the last answer.
-    pub fn end(&self, partition: &TopicPartition) -> Option<i64> {
-        self.consumer.end(partition)
+    pub fn end_offset(&self, partition: &TopicPartition) -> Option<i64> {
+        self.consumer.end_offset(partition)
     }
 
     /// Records of this member's partitions; joins and joins again as needed, and commits what earlier
@@ -146,14 +146,14 @@ impl GroupConsumer {
     /// # Errors
     /// When the brokers cannot be reached, or refuse for good.
     pub async fn poll(&mut self) -> Result<Vec<ConsumedRecord>, Error> {
-        if self.standing.must_rejoin.get() || self.must_share_out_again().await {
+        if self.state.must_rejoin.get() || self.partitions_changed().await {
             self.revoke().await;
         }
         if !self.is_joined {
             self.join().await?;
         }
         let now = self.cluster.world().clock.tick();
-        if self.options.commit_interval.is_some() && now >= self.commit_at {
+        if self.options.commit_interval.is_some() && now >= self.next_commit_at {
             self.commit_or_rejoin().await?;
         }
         self.consumer.poll().await
@@ -161,13 +161,15 @@ impl GroupConsumer {
 
     /// The generation that this member belongs to, and its id in it; both of the last join.
     pub fn membership(&self) -> (i32, String) {
-        (self.standing.generation.get(), self.standing.member_id.borrow().to_string())
+        (self.state.generation.get(), self.state.member_id.borrow().to_string())
     }
 
     /// What [`GroupConsumer::commit`] would commit.
     pub fn uncommitted(&self) -> BTreeMap<TopicPartition, i64> {
         let positions = self.consumer.positions().into_iter();
-        positions.filter(|(partition, at)| self.committed.get(partition) != Some(at)).collect()
+        positions
+            .filter(|(partition, position)| self.committed.get(partition) != Some(position))
+            .collect()
     }
 
     /// Commits the offsets behind the records that were given out.
@@ -177,18 +179,19 @@ impl GroupConsumer {
     pub async fn commit(&mut self) -> Result<(), Error> {
         let changed = self.uncommitted();
         let interval = self.options.commit_interval.unwrap_or_default();
-        self.commit_at = self.cluster.world().clock.tick().saturating_add(interval);
+        self.next_commit_at = self.cluster.world().clock.tick().saturating_add(interval);
         if changed.is_empty() {
             return Ok(());
         }
-        let offset = |(partition, at): (&TopicPartition, &i64)| {
-            let committed = Committed { offset: *at, leader_epoch: -1, metadata: String::new() };
+        let offset = |(partition, position): (&TopicPartition, &i64)| {
+            let committed =
+                CommittedOffset { offset: *position, leader_epoch: -1, metadata: String::new() };
             (partition.clone(), committed)
         };
         let body = OffsetCommitRequest {
             group_id: (&self.options.group).into(),
-            generation_id_or_member_epoch: self.standing.generation.get(),
-            member_id: self.standing.member_id.borrow().clone(),
+            generation_id_or_member_epoch: self.state.generation.get(),
+            member_id: self.state.member_id.borrow().clone(),
             group_instance_id: self.options.instance_id.as_ref().map(Str::from),
             topics: commit_topics(&changed.iter().map(offset).collect()),
             ..Default::default()
@@ -205,45 +208,46 @@ impl GroupConsumer {
     /// # Errors
     /// When the last commit fails; it has left all the same.
     pub async fn leave(mut self) -> Result<(), Error> {
-        if self.standing.member_id.borrow().is_empty() {
+        if self.state.member_id.borrow().is_empty() {
             return Ok(());
         }
         self.stop_heartbeats();
         // One that is about to join is on the group's list as well, and would be waited for.
-        let committed = match self.options.commit_interval {
+        let commit_result = match self.options.commit_interval {
             Some(_) if self.is_joined => self.commit().await,
             Some(_) | None => Ok(()),
         };
         if self.options.instance_id.is_none()
-            && let Err(error) = self.ask_leave().await
+            && let Err(error) = self.send_leave_group().await
         {
             tracing::debug!(%error, "failed to leave the group");
         }
-        committed
+        commit_result
     }
 
-    async fn ask_leave(&self) -> Result<(), Error> {
+    async fn send_leave_group(&self) -> Result<(), Error> {
         let group = &self.options.group;
-        let member_id = self.standing.member_id.borrow().clone();
+        let member_id = self.state.member_id.borrow().clone();
         let coordinator = self.cluster.coordinator(group).await?;
         let connection = self.cluster.broker(coordinator).await?;
         let version = connection.version::<LeaveGroupRequest>(i16::MAX)?;
         let mut body = LeaveGroupRequest { group_id: group.into(), ..Default::default() };
-        if version <= LEAVE_ONE {
+        if version <= LEAVE_SINGLE_MEMBER_MAX_VERSION {
             body.member_id = member_id;
         } else {
             body.members = vec![MemberIdentity { member_id, ..Default::default() }];
         }
-        let answer =
-            connection.ask_at(&body, version, self.cluster.options().request_timeout).await?;
-        Error::check(answer.error_code, || format!("group {group}"), None)
+        let response = connection
+            .send_with_version(&body, version, self.cluster.options().request_timeout)
+            .await?;
+        Error::check(response.error_code, || format!("group {group}"), None)
     }
 
     async fn commit_or_rejoin(&mut self) -> Result<(), Error> {
         match self.commit().await {
             Err(error) if error.code().is_some_and(is_lost_membership) => {
                 tracing::info!(%error, "commit rejected; rejoining the group");
-                self.standing.must_rejoin.set(true);
+                self.state.must_rejoin.set(true);
                 Ok(())
             }
             other => other,
@@ -261,49 +265,49 @@ impl GroupConsumer {
         self.consumer.assign(BTreeMap::new());
         self.committed.clear();
         self.is_joined = false;
-        self.standing.must_rejoin.set(false);
+        self.state.must_rejoin.set(false);
     }
 
     async fn join(&mut self) -> Result<(), Error> {
         let cluster = self.cluster.clone();
         let clock = &cluster.world().clock;
         // Rebalances may repeat until the rebalance timeout. Other failures are retried only for `retry_for`.
-        let until = clock.tick() + cluster.options().retry_for + self.options.rebalance_timeout;
+        let deadline = clock.tick() + cluster.options().retry_for + self.options.rebalance_timeout;
         let assigned = loop {
             match cluster.retry_long_poll(async || self.join_once().await).await {
-                Err(error) if error.code().is_some_and(can_rejoin) && clock.tick() < until => {
+                Err(error) if error.code().is_some_and(can_rejoin) && clock.tick() < deadline => {
                     clock.sleep(REJOIN_BACKOFF).await;
                 }
                 joined => break joined?,
             }
         };
-        let found = self.starting_offsets(&assigned).await?;
+        let offsets = self.starting_offsets(&assigned).await?;
         tracing::info!(
             group = self.options.group,
-            generation = self.standing.generation.get(),
-            partitions = found.len(),
+            generation = self.state.generation.get(),
+            partitions = offsets.len(),
             "joined"
         );
-        self.consumer.assign(found);
+        self.consumer.assign(offsets);
         self.is_joined = true;
         let interval = self.options.commit_interval.unwrap_or_default();
-        self.commit_at = self.cluster.world().clock.tick().saturating_add(interval);
+        self.next_commit_at = self.cluster.world().clock.tick().saturating_add(interval);
         Ok(())
     }
 
     /// Whether topics have other partitions than this member has shared out. When it joins again, the coordinator has all
     /// members do so.
-    async fn must_share_out_again(&mut self) -> bool {
+    async fn partitions_changed(&mut self) -> bool {
         let now = self.cluster.world().clock.tick();
-        if !self.is_joined || self.shared_out.is_empty() || now < self.look_at {
+        if !self.is_joined || self.assignment_snapshot.is_empty() || now < self.next_refresh_at {
             return false;
         }
-        self.look_at = now + PARTITIONS_EVERY;
-        let topics: Vec<String> = self.shared_out.keys().cloned().collect();
+        self.next_refresh_at = now + PARTITION_REFRESH_INTERVAL;
+        let topics: Vec<String> = self.assignment_snapshot.keys().cloned().collect();
         match self.partitions(&topics).await {
             // A topic that a broker does not know at the moment is no reason to give it up.
-            Ok(found) => found.iter().any(|(topic, partitions)| {
-                !partitions.is_empty() && self.shared_out.get(topic) != Some(partitions)
+            Ok(current) => current.iter().any(|(topic, partitions)| {
+                !partitions.is_empty() && self.assignment_snapshot.get(topic) != Some(partitions)
             }),
             Err(error) => {
                 tracing::debug!(%error, "failed to check for new partitions");
@@ -314,19 +318,19 @@ impl GroupConsumer {
 
     /// The partitions of each of these topics; of one that does not exist there are none.
     async fn partitions(&self, topics: &[String]) -> Result<BTreeMap<String, Vec<i32>>, Error> {
-        let found = self.cluster.metadata(Some(topics)).await?.topics;
-        let of = |topic: &String| -> Vec<i32> {
-            found.get(topic).into_iter().flat_map(|it| it.partitions.keys().copied()).collect()
+        let metadata = self.cluster.metadata(Some(topics)).await?.topics;
+        let partition_indexes = |topic: &String| -> Vec<i32> {
+            metadata.get(topic).into_iter().flat_map(|it| it.partitions.keys().copied()).collect()
         };
-        Ok(topics.iter().map(|topic| (topic.clone(), of(topic))).collect())
+        Ok(topics.iter().map(|topic| (topic.clone(), partition_indexes(topic))).collect())
     }
 
     async fn join_once(&mut self) -> Result<Vec<TopicPartition>, Error> {
         let group = self.options.group.clone();
-        let joined = self.ask_join().await?;
-        *self.standing.member_id.borrow_mut() = joined.member_id.clone();
-        self.standing.generation.set(joined.generation_id);
-        self.shared_out.clear();
+        let joined = self.send_join_group().await?;
+        *self.state.member_id.borrow_mut() = joined.member_id.clone();
+        self.state.generation.set(joined.generation_id);
+        self.assignment_snapshot.clear();
         let assignments = if joined.leader == joined.member_id {
             self.assign(&joined).await?
         } else {
@@ -342,21 +346,21 @@ impl GroupConsumer {
             assignments,
             ..Default::default()
         };
-        let patience = self.patience();
-        let answer = self.cluster.ask_coordinator(&group, &body, patience).await?;
-        self.check(answer.error_code)?;
-        self.standing.must_rejoin.set(false);
+        let timeout = self.join_timeout();
+        let response = self.cluster.send_to_coordinator(&group, &body, timeout).await?;
+        self.check(response.error_code)?;
+        self.state.must_rejoin.set(false);
         self.start_heartbeats();
-        Ok(groups::assignment(answer.assignment).unwrap_or_default())
+        Ok(groups::decode_assignment(response.assignment).unwrap_or_default())
     }
 
-    async fn ask_join(&mut self) -> Result<JoinGroupResponse, Error> {
+    async fn send_join_group(&mut self) -> Result<JoinGroupResponse, Error> {
         let group = self.options.group.clone();
         let topics = self.options.topics.iter().map(Str::from).collect();
         let subscription = ConsumerProtocolSubscription { topics, ..Default::default() };
         let protocol = JoinGroupRequestProtocol {
             name: Str::from_static(RANGE),
-            metadata: versioned(&subscription, 1)?,
+            metadata: encode_versioned(&subscription, 1)?,
             ..Default::default()
         };
         let millis = |time: Duration| i32::try_from(time.as_millis()).unwrap_or(i32::MAX);
@@ -364,33 +368,33 @@ impl GroupConsumer {
             group_id: (&group).into(),
             session_timeout_ms: millis(self.options.session_timeout),
             rebalance_timeout_ms: millis(self.options.rebalance_timeout),
-            member_id: self.standing.member_id.borrow().clone(),
+            member_id: self.state.member_id.borrow().clone(),
             group_instance_id: self.options.instance_id.as_ref().map(Str::from),
             protocol_type: Str::from_static(PROTOCOL_TYPE),
             protocols: vec![protocol],
             ..Default::default()
         };
-        let patience = self.patience();
-        let mut answer = self.cluster.ask_coordinator(&group, &body, patience).await?;
-        if answer.error_code == ErrorCode::MemberIdRequired.number() {
+        let timeout = self.join_timeout();
+        let mut response = self.cluster.send_to_coordinator(&group, &body, timeout).await?;
+        if response.error_code == ErrorCode::MemberIdRequired.number() {
             // The coordinator gave us an id, to be used at once (KIP-394).
-            body.member_id = answer.member_id.clone();
-            *self.standing.member_id.borrow_mut() = answer.member_id;
-            answer = self.cluster.ask_coordinator(&group, &body, patience).await?;
+            body.member_id = response.member_id.clone();
+            *self.state.member_id.borrow_mut() = response.member_id;
+            response = self.cluster.send_to_coordinator(&group, &body, timeout).await?;
         }
-        self.check(answer.error_code)?;
-        Ok(answer)
+        self.check(response.error_code)?;
+        Ok(response)
     }
 
     /// What a joining member waits for: the others have `rebalance_timeout` to come.
-    fn patience(&self) -> Duration {
+    fn join_timeout(&self) -> Duration {
         self.options.rebalance_timeout + self.cluster.options().request_timeout
     }
 
     /// Checks an error code, and drops a member id that the coordinator does not know.
     fn check(&self, number: i16) -> Result<(), Error> {
         if number == ErrorCode::UnknownMemberId.number() {
-            *self.standing.member_id.borrow_mut() = Str::EMPTY;
+            *self.state.member_id.borrow_mut() = Str::EMPTY;
         }
         Error::check(number, || format!("group {}", self.options.group), None)
     }
@@ -403,21 +407,21 @@ impl GroupConsumer {
         let mut members = BTreeMap::new();
         for member in &joined.members {
             // A member whose subscription cannot be read gets nothing, and does not stop the others.
-            let wanted = subscribed(member.metadata.clone()).unwrap_or_default();
-            members.insert(member.member_id.to_string(), wanted);
+            let topics = decode_subscription(member.metadata.clone()).unwrap_or_default();
+            members.insert(member.member_id.to_string(), topics);
         }
-        let wanted: BTreeSet<String> = members.values().flatten().cloned().collect();
-        let wanted: Vec<String> = wanted.into_iter().collect();
-        self.shared_out = self.partitions(&wanted).await?;
-        self.look_at = self.cluster.world().clock.tick() + PARTITIONS_EVERY;
+        let topics: BTreeSet<String> = members.values().flatten().cloned().collect();
+        let topics: Vec<String> = topics.into_iter().collect();
+        self.assignment_snapshot = self.partitions(&topics).await?;
+        self.next_refresh_at = self.cluster.world().clock.tick() + PARTITION_REFRESH_INTERVAL;
         if joined.skip_assignment {
             // This static member has come back, and all keep what they have (KIP-814).
             return Ok(Vec::new());
         }
-        assignor::range(&members, &self.shared_out)
+        assignor::range(&members, &self.assignment_snapshot)
             .into_iter()
             .map(|(member, partitions)| {
-                let assignment = versioned(&assigned(&partitions), 1)?;
+                let assignment = encode_versioned(&to_protocol_assignment(&partitions), 1)?;
                 Ok(SyncGroupRequestAssignment {
                     member_id: member.into(),
                     assignment,
@@ -433,58 +437,58 @@ impl GroupConsumer {
     ) -> Result<BTreeMap<TopicPartition, i64>, Error> {
         let admin = Admin::new(self.cluster.clone());
         let committed = admin.fetch_offsets(&self.options.group).await?;
-        let mut found = BTreeMap::new();
-        let mut fresh = BTreeSet::new();
+        let mut offsets = BTreeMap::new();
+        let mut uncommitted = BTreeSet::new();
         for partition in assigned {
             match committed.get(partition) {
-                Some(at) => {
-                    found.insert(partition.clone(), at.offset);
+                Some(stored) => {
+                    offsets.insert(partition.clone(), stored.offset);
                 }
                 None => {
-                    fresh.insert(partition.clone());
+                    uncommitted.insert(partition.clone());
                 }
             }
         }
-        self.committed.clone_from(&found);
-        if !fresh.is_empty() {
+        self.committed.clone_from(&offsets);
+        if !uncommitted.is_empty() {
             let isolation = crate::Isolation::Committed;
             let start = self.options.start;
-            found.extend(admin.offsets_or_end(start, &fresh, isolation).await?);
-            if !fresh.iter().all(|partition| found.contains_key(partition)) {
+            offsets.extend(admin.offsets_or_end(start, &uncommitted, isolation).await?);
+            if !uncommitted.iter().all(|partition| offsets.contains_key(partition)) {
                 // The one who assigned them knows of partitions that are new to us.
-                self.cluster.forget();
-                found.extend(admin.offsets_or_end(start, &fresh, isolation).await?);
+                self.cluster.invalidate_cache();
+                offsets.extend(admin.offsets_or_end(start, &uncommitted, isolation).await?);
             }
         }
-        Ok(found)
+        Ok(offsets)
     }
 
     fn start_heartbeats(&mut self) {
         self.stop_heartbeats();
         let cluster = self.cluster.clone();
-        let standing = Rc::clone(&self.standing);
+        let state = Rc::clone(&self.state);
         let interval = self.options.heartbeat_interval;
         let group = self.options.group.clone();
         let body = HeartbeatRequest {
             group_id: (&group).into(),
-            generation_id: standing.generation.get(),
-            member_id: standing.member_id.borrow().clone(),
+            generation_id: state.generation.get(),
+            member_id: state.member_id.borrow().clone(),
             group_instance_id: self.options.instance_id.as_ref().map(Str::from),
             ..Default::default()
         };
         self.heartbeats = Some(world::tasks::spawn_local(async move {
             loop {
                 cluster.world().clock.sleep(interval).await;
-                let answer = cluster.ask_coordinator(&group, &body, interval * 3).await;
-                let code = answer.map(|answer| answer.error_code);
-                let refused = code.and_then(|code| Error::check(code, || group.clone(), None));
-                let Err(error) = refused else { continue };
+                let response = cluster.send_to_coordinator(&group, &body, interval * 3).await;
+                let code = response.map(|response| response.error_code);
+                let result = code.and_then(|code| Error::check(code, || group.clone(), None));
+                let Err(error) = result else { continue };
                 if error.code().is_some_and(is_lost_membership) {
-                    standing.must_rejoin.set(true);
+                    state.must_rejoin.set(true);
                     return;
                 }
                 tracing::debug!(%error, "heartbeat failed");
-                cluster.forget();
+                cluster.invalidate_cache();
             }
         }));
     }
@@ -513,16 +517,16 @@ fn can_rejoin(code: ErrorCode) -> bool {
 }
 
 /// A version, then the message at that version.
-fn versioned(message: &impl Message, version: i16) -> Result<Bytes, Error> {
+fn encode_versioned(message: &impl Message, version: i16) -> Result<Bytes, Error> {
     let api = wire::ApiKey::JoinGroup;
-    let body = message.to_bytes(version).map_err(|source| Error::BadQuestion { api, source })?;
+    let body = message.to_bytes(version).map_err(|source| Error::EncodeRequest { api, source })?;
     let mut bytes = BytesMut::with_capacity(2 + body.len());
     bytes.put_i16(version);
     bytes.extend_from_slice(&body);
     Ok(bytes.freeze())
 }
 
-fn subscribed(bytes: Bytes) -> Option<Vec<String>> {
+fn decode_subscription(bytes: Bytes) -> Option<Vec<String>> {
     let mut reader = Reader::new(bytes);
     // A newer version begins like the newest that we know.
     let version = reader.i16().ok()?.min(*ConsumerProtocolSubscription::VERSIONS.end());
@@ -530,7 +534,7 @@ fn subscribed(bytes: Bytes) -> Option<Vec<String>> {
     Some(subscription.topics.iter().map(ToString::to_string).collect())
 }
 
-fn assigned(partitions: &[TopicPartition]) -> ConsumerProtocolAssignment {
+fn to_protocol_assignment(partitions: &[TopicPartition]) -> ConsumerProtocolAssignment {
     let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
     for partition in partitions {
         topics.entry(&partition.topic).or_default().push(partition.partition);
@@ -548,11 +552,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_assignment_is_read_back() {
+    fn assignment_round_trips() {
         let partitions = vec![TopicPartition::new("t", 0), TopicPartition::new("t", 2)];
-        let bytes = versioned(&assigned(&partitions), 1).unwrap();
-        assert_eq!(groups::assignment(bytes), Some(partitions));
-        assert_eq!(groups::assignment(Bytes::new()), Some(Vec::new()));
-        assert_eq!(groups::assignment(Bytes::from_static(&[0, 1, 0xff])), None);
+        let bytes = encode_versioned(&to_protocol_assignment(&partitions), 1).unwrap();
+        assert_eq!(groups::decode_assignment(bytes), Some(partitions));
+        assert_eq!(groups::decode_assignment(Bytes::new()), Some(Vec::new()));
+        assert_eq!(groups::decode_assignment(Bytes::from_static(&[0, 1, 0xff])), None);
     }
 }

@@ -14,8 +14,8 @@ pub fn murmur2(key: &[u8]) -> u32 {
         hash = hash.wrapping_mul(M) ^ k.wrapping_mul(M);
     }
     let rest = words.remainder();
-    for (at, byte) in rest.iter().enumerate() {
-        hash ^= u32::from(*byte) << (8 * at);
+    for (index, byte) in rest.iter().enumerate() {
+        hash ^= u32::from(*byte) << (8 * index);
     }
     if !rest.is_empty() {
         hash = hash.wrapping_mul(M);
@@ -37,26 +37,26 @@ pub fn partition_for_key(key: &[u8], partitions: u32) -> u32 {
 /// Where records without a key go: one partition until enough bytes went there, then another by chance
 /// (KIP-794), so that batches fill up and all partitions get their share.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Sticky {
+pub struct StickyPartitioner {
     current: Option<u32>,
     bytes: usize,
 }
 
-impl Sticky {
+impl StickyPartitioner {
     /// Bytes for one partition before the next is chosen: Kafka's default `batch.size`.
-    pub const BYTES: usize = 16 * 1024;
+    pub const SWITCH_BYTES: usize = 16 * 1024;
 
     /// The partition for a record of `bytes`; `chance` is any number.
     ///
     /// # Panics
     /// When there are no partitions.
-    pub fn next(&mut self, bytes: usize, partitions: u32, chance: impl FnOnce() -> u64) -> u32 {
+    pub fn next(&mut self, bytes: usize, partitions: u32, random: impl FnOnce() -> u64) -> u32 {
         assert!(partitions > 0, "a topic has partitions");
         let current = match self.current {
-            Some(current) if self.bytes < Self::BYTES && current < partitions => current,
+            Some(current) if self.bytes < Self::SWITCH_BYTES && current < partitions => current,
             _ => {
                 self.bytes = 0;
-                u32::try_from(chance() % u64::from(partitions)).expect("a remainder of 32 bits")
+                u32::try_from(random() % u64::from(partitions)).expect("a remainder of 32 bits")
             }
         };
         self.current = Some(current);
@@ -85,17 +85,17 @@ mod tests {
     }
 
     #[test]
-    fn records_without_a_key_fill_a_batch_and_then_move_on() {
-        let mut sticky = Sticky::default();
-        let mut chance = 0;
-        let mut seen = std::collections::BTreeSet::new();
+    fn keyless_records_switch_partition_after_a_full_batch() {
+        let mut sticky = StickyPartitioner::default();
+        let mut switches = 0;
+        let mut used = std::collections::BTreeSet::new();
         for _ in 0..100 {
-            seen.insert(sticky.next(1024, 3, || {
-                chance += 1;
-                chance
+            used.insert(sticky.next(1024, 3, || {
+                switches += 1;
+                switches
             }));
         }
-        assert_eq!(chance, 7);
-        assert_eq!(seen.len(), 3);
+        assert_eq!(switches, 7);
+        assert_eq!(used.len(), 3);
     }
 }

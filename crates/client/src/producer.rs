@@ -24,13 +24,13 @@ use crate::TopicPartition;
 use crate::cluster::Cluster;
 use crate::error::Error;
 use crate::metadata::TopicMetadata;
-use crate::partitioner::{Sticky, partition_for_key};
+use crate::partitioner::{StickyPartitioner, partition_for_key};
 use crate::transactional::{TransactionOptions, TransactionalProducer};
 
 /// The first version of Produce that names topics by their id.
-const PRODUCE_BY_ID: i16 = 13;
+const TOPIC_ID_MIN_VERSION: i16 = 13;
 /// The last version of Produce whose transactions add their partitions explicitly.
-const PRODUCE_IN_TRANSACTION: i16 = 11;
+const TRANSACTION_V1_MAX_VERSION: i16 = 11;
 /// Bytes that a record takes in a batch beside key, value and headers, at most.
 const RECORD_OVERHEAD: usize = 32;
 
@@ -132,7 +132,7 @@ pub struct Delivered {
 /// The outcome of one record, once it is known.
 #[derive(Debug)]
 pub struct Delivery {
-    told: oneshot::Receiver<Result<Delivered, Error>>,
+    result_rx: oneshot::Receiver<Result<Delivered, Error>>,
     partition: TopicPartition,
 }
 
@@ -145,9 +145,9 @@ impl Delivery {
         let dropped = || Error::NotDelivered {
             partition: self.partition.to_string(),
             after: Duration::ZERO,
-            last: "the producer was dropped".to_owned(),
+            last_error: "the producer was dropped".to_owned(),
         };
-        self.told.await.unwrap_or_else(|_| Err(dropped()))
+        self.result_rx.await.unwrap_or_else(|_| Err(dropped()))
     }
 }
 
@@ -156,12 +156,12 @@ struct Pending {
     bytes: usize,
     /// Monotonic time.
     queued_at: Duration,
-    tell: oneshot::Sender<Result<Delivered, Error>>,
+    result_tx: oneshot::Sender<Result<Delivered, Error>>,
 }
 
 #[derive(Default)]
 struct Queue {
-    waiting: VecDeque<Pending>,
+    pending: VecDeque<Pending>,
     is_draining: bool,
     /// Monotonic time of the last successful delivery.
     delivered_at: Duration,
@@ -169,16 +169,16 @@ struct Queue {
     batch_bytes: Option<usize>,
     /// The sequence of the next batch, under [`Identity::turn`].
     sequence: i32,
-    turn: u64,
+    generation: u64,
 }
 
 /// Who an idempotent producer is.
 #[derive(Clone, Copy, Debug)]
-struct Identity {
+struct ProducerIdentity {
     id: i64,
     epoch: i16,
     /// How often a new identity was taken: sequences begin again at 0 with each.
-    turn: u64,
+    generation: u64,
 }
 
 /// Sends records. Cheap to clone; what was not flushed when the last clone is dropped may be lost.
@@ -191,9 +191,9 @@ struct Inner {
     cluster: Cluster,
     options: ProducerOptions,
     queues: RefCell<BTreeMap<TopicPartition, Queue>>,
-    sticky: RefCell<BTreeMap<String, Sticky>>,
-    identity: Cell<Option<Identity>>,
-    turns: Cell<u64>,
+    sticky: RefCell<BTreeMap<String, StickyPartitioner>>,
+    identity: Cell<Option<ProducerIdentity>>,
+    generations: Cell<u64>,
     buffered: Cell<usize>,
     /// Rung when a batch is done.
     progress: Notify,
@@ -214,7 +214,7 @@ impl Producer {
     /// # Panics
     /// When it is idempotent without [`Acks::All`].
     pub fn new(cluster: Cluster, options: ProducerOptions) -> Self {
-        Self::with(cluster, options, None)
+        Self::build(cluster, options, None)
     }
 
     /// A producer that writes all its records in one transaction, which [`Self::end_transaction`] ends. It fences earlier
@@ -237,8 +237,12 @@ impl Producer {
             failure: RefCell::default(),
         };
         let options = ProducerOptions { acks: Acks::All, idempotent: true, ..options };
-        let producer = Self::with(cluster, options, Some(transaction));
-        producer.inner.identity.set(Some(Identity { id: producer_id, epoch, turn: 1 }));
+        let producer = Self::build(cluster, options, Some(transaction));
+        producer.inner.identity.set(Some(ProducerIdentity {
+            id: producer_id,
+            epoch,
+            generation: 1,
+        }));
         Ok(producer)
     }
 
@@ -258,7 +262,7 @@ impl Producer {
         failure.filter(|_| commit).map_or(ended, Err)
     }
 
-    fn with(cluster: Cluster, options: ProducerOptions, transaction: Option<Transaction>) -> Self {
+    fn build(cluster: Cluster, options: ProducerOptions, transaction: Option<Transaction>) -> Self {
         assert!(
             !options.idempotent || options.acks == Acks::All,
             "an idempotent producer waits for all replicas"
@@ -269,7 +273,7 @@ impl Producer {
             queues: RefCell::default(),
             sticky: RefCell::default(),
             identity: Cell::new(None),
-            turns: Cell::new(0),
+            generations: Cell::new(0),
             buffered: Cell::new(0),
             progress: Notify::new(),
             transaction,
@@ -291,20 +295,20 @@ impl Producer {
         }
         let partition = inner.partition(&topic, &record, bytes)?;
         let timestamp = record.timestamp.unwrap_or_else(|| inner.cluster.world().clock.wall_ms());
-        let (tell, told) = oneshot::channel();
+        let (result_tx, result_rx) = oneshot::channel();
         let record =
             NewRecord { timestamp, key: record.key, value: record.value, headers: record.headers };
         inner.buffered.set(inner.buffered.get() + bytes);
         let mut queues = inner.queues.borrow_mut();
         let queue = queues.entry(partition.clone()).or_default();
         let queued_at = inner.cluster.world().clock.tick();
-        queue.waiting.push_back(Pending { record, bytes, queued_at, tell });
+        queue.pending.push_back(Pending { record, bytes, queued_at, result_tx });
         if !queue.is_draining {
             queue.is_draining = true;
             let (inner, partition) = (Rc::clone(inner), partition.clone());
             world::tasks::spawn_local(async move { inner.drain(partition).await });
         }
-        Ok(Delivery { told, partition })
+        Ok(Delivery { result_rx, partition })
     }
 
     /// Waits until everything that was queued is delivered or given up.
@@ -339,8 +343,8 @@ impl Inner {
     ) -> Result<TopicPartition, Error> {
         let count = u32::try_from(topic.partitions.len()).unwrap_or(0);
         let unknown = |partition: i32| {
-            let about = TopicPartition::new(&record.topic, partition).to_string();
-            Error::refused(about, ErrorCode::UnknownTopicOrPartition)
+            let context = TopicPartition::new(&record.topic, partition).to_string();
+            Error::refused(context, ErrorCode::UnknownTopicOrPartition)
         };
         if count == 0 {
             return Err(unknown(0));
@@ -350,10 +354,10 @@ impl Inner {
             (Some(partition), _) => return Err(unknown(partition)),
             (None, Some(key)) => partition_for_key(key, count) as i32,
             (None, None) => {
-                let dice = &self.cluster.world().dice;
+                let rng = &self.cluster.world().rng;
                 let mut sticky = self.sticky.borrow_mut();
                 let sticky = sticky.entry(record.topic.clone()).or_default();
-                sticky.next(bytes, count, || dice.next_u64("client-partition")) as i32
+                sticky.next(bytes, count, || rng.next_u64("client-partition")) as i32
             }
         };
         Ok(TopicPartition::new(&record.topic, index))
@@ -373,20 +377,20 @@ impl Inner {
             let outcome = self.deliver(&partition, &batch).await;
             let code = outcome.as_ref().err().and_then(Error::code);
             if code == Some(ErrorCode::MessageTooLarge) && batch.len() > 1 {
-                self.put_back(&partition, batch, bytes / 2);
+                self.requeue(&partition, batch, bytes / 2);
                 continue;
             }
             if let (Some(transaction), Err(error)) = (&self.transaction, &outcome) {
                 transaction.failure.borrow_mut().get_or_insert_with(|| error.clone());
             }
-            for (at, pending) in (0i64..).zip(batch) {
-                let told = outcome.clone().map(|(base, append_time)| Delivered {
+            for (index, pending) in (0i64..).zip(batch) {
+                let result = outcome.clone().map(|(base, append_time)| Delivered {
                     partition: partition.partition,
-                    offset: base.map(|base| base + at),
+                    offset: base.map(|base| base + index),
                     timestamp: append_time.unwrap_or(pending.record.timestamp),
                 });
                 // Who sent it may not care.
-                let _ = pending.tell.send(told);
+                let _ = pending.result_tx.send(result);
             }
             self.buffered.set(self.buffered.get() - bytes);
             self.progress.notify_waiters();
@@ -397,15 +401,15 @@ impl Inner {
     fn take_batch(&self, partition: &TopicPartition) -> Vec<Pending> {
         let mut queues = self.queues.borrow_mut();
         let queue = queues.get_mut(partition).expect("a queue is made before it is drained");
-        let most = queue.batch_bytes.unwrap_or(self.options.batch_bytes);
+        let max_bytes = queue.batch_bytes.unwrap_or(self.options.batch_bytes);
         let mut batch: Vec<Pending> = Vec::new();
         let mut bytes = 0;
-        while let Some(next) = queue.waiting.front() {
-            if !batch.is_empty() && bytes + next.bytes > most {
+        while let Some(next) = queue.pending.front() {
+            if !batch.is_empty() && bytes + next.bytes > max_bytes {
                 break;
             }
             bytes += next.bytes;
-            batch.extend(queue.waiting.pop_front());
+            batch.extend(queue.pending.pop_front());
         }
         queue.is_draining = !batch.is_empty();
         batch
@@ -413,13 +417,15 @@ impl Inner {
 
     /// Puts a batch back that the topic does not take. Its records go in batches of at most `most` bytes, and so do those
     /// behind them: each would be refused first.
-    fn put_back(&self, partition: &TopicPartition, batch: Vec<Pending>, most: usize) {
-        tracing::debug!("{partition}: batch too large; reducing the batch size to {most} bytes");
+    fn requeue(&self, partition: &TopicPartition, batch: Vec<Pending>, max_bytes: usize) {
+        tracing::debug!(
+            "{partition}: batch too large; reducing the batch size to {max_bytes} bytes"
+        );
         let mut queues = self.queues.borrow_mut();
         let queue = queues.get_mut(partition).expect("a queue stays");
-        queue.batch_bytes = Some(most);
+        queue.batch_bytes = Some(max_bytes);
         for pending in batch.into_iter().rev() {
-            queue.waiting.push_front(pending);
+            queue.pending.push_front(pending);
         }
     }
 
@@ -435,27 +441,27 @@ impl Inner {
         let oldest = batch.iter().map(|pending| pending.queued_at).min().unwrap_or_default();
         let since = oldest.max(self.queues.borrow()[partition].delivered_at);
         let waited = self.cluster.world().clock.tick().saturating_sub(since);
-        let left = self.options.delivery_timeout.saturating_sub(waited);
-        if left.is_zero() {
+        let remaining = self.options.delivery_timeout.saturating_sub(waited);
+        if remaining.is_zero() {
             return Err(Error::NotDelivered {
                 partition: partition.to_string(),
                 after: waited,
-                last: "timed out behind earlier records".to_owned(),
+                last_error: "timed out behind earlier records".to_owned(),
             });
         }
-        let mut sealed: Option<(Bytes, Option<Identity>)> = None;
+        let mut encoded: Option<(Bytes, Option<ProducerIdentity>)> = None;
         let outcome = self
             .cluster
-            .retry_within(left, async || {
-                let (bytes, _) = match &sealed {
-                    Some(sealed) => sealed,
-                    None => sealed.insert(self.seal(partition, batch).await?),
+            .retry_within(remaining, async || {
+                let (bytes, _) = match &encoded {
+                    Some(encoded) => encoded,
+                    None => encoded.insert(self.build_batch(partition, batch).await?),
                 };
                 self.produce(partition, bytes.clone()).await
             })
             .await;
         let count = i32::try_from(batch.len()).expect("a batch is bounded by batch_bytes");
-        let identity = sealed.and_then(|(_, identity)| identity);
+        let identity = encoded.and_then(|(_, identity)| identity);
         let outcome = match outcome {
             // Written by an earlier try, longer ago than the broker remembers offsets for.
             Err(Error::Refused { code: ErrorCode::DuplicateSequenceNumber, .. }) => {
@@ -464,7 +470,7 @@ impl Inner {
             Err(error) if error.is_retriable() => Err(Error::NotDelivered {
                 partition: partition.to_string(),
                 after: self.options.delivery_timeout,
-                last: error.to_string(),
+                last_error: error.to_string(),
             }),
             other => other,
         };
@@ -474,31 +480,37 @@ impl Inner {
             queue.delivered_at = self.cluster.world().clock.tick();
         }
         if let Some(identity) = identity {
-            self.settle(partition, identity, count, outcome.is_ok());
+            self.update_sequence(partition, identity, count, outcome.is_ok());
         }
         outcome
     }
 
     /// After a success the sequence goes on. After a failure nobody knows whether the batch was written:
     /// a new identity is taken, so that later batches are not refused for the gap.
-    fn settle(&self, partition: &TopicPartition, used: Identity, count: i32, is_delivered: bool) {
+    fn update_sequence(
+        &self,
+        partition: &TopicPartition,
+        used: ProducerIdentity,
+        count: i32,
+        is_delivered: bool,
+    ) {
         if is_delivered {
             let mut queues = self.queues.borrow_mut();
             let queue = queues.get_mut(partition).expect("a queue stays");
             // Sequences wrap at 2^31, as in Kafka.
             queue.sequence = queue.sequence.wrapping_add(count) & i32::MAX;
         } else if self.transaction.is_none()
-            && self.identity.get().is_some_and(|now| now.turn == used.turn)
+            && self.identity.get().is_some_and(|current| current.generation == used.generation)
         {
             self.identity.set(None);
         }
     }
 
-    async fn seal(
+    async fn build_batch(
         &self,
         partition: &TopicPartition,
         batch: &[Pending],
-    ) -> Result<(Bytes, Option<Identity>), Error> {
+    ) -> Result<(Bytes, Option<ProducerIdentity>), Error> {
         let mut builder = BatchBuilder::new(self.options.codec);
         if let Some(transaction) = &self.transaction {
             Box::pin(transaction.control.lock().await.add_partition(partition)).await?;
@@ -506,14 +518,14 @@ impl Inner {
         }
         let mut identity = None;
         if self.options.idempotent {
-            let now = self.identity().await?;
+            let current = self.identity().await?;
             let mut queues = self.queues.borrow_mut();
             let queue = queues.get_mut(partition).expect("a queue stays");
-            if queue.turn != now.turn {
-                (queue.turn, queue.sequence) = (now.turn, 0);
+            if queue.generation != current.generation {
+                (queue.generation, queue.sequence) = (current.generation, 0);
             }
-            builder = builder.producer(now.id, now.epoch, queue.sequence);
-            identity = Some(now);
+            builder = builder.producer(current.id, current.epoch, queue.sequence);
+            identity = Some(current);
         }
         for pending in batch {
             builder.push(&pending.record);
@@ -521,7 +533,7 @@ impl Inner {
         Ok((builder.finish().freeze(), identity))
     }
 
-    async fn identity(&self) -> Result<Identity, Error> {
+    async fn identity(&self) -> Result<ProducerIdentity, Error> {
         if let Some(identity) = self.identity.get() {
             return Ok(identity);
         }
@@ -532,15 +544,19 @@ impl Inner {
             producer_epoch: -1,
             ..Default::default()
         };
-        let answer = self.cluster.ask_any(&body).await?;
-        Error::check(answer.error_code, || "the idempotent producer".to_owned(), None)?;
+        let response = self.cluster.send_to_any(&body).await?;
+        Error::check(response.error_code, || "the idempotent producer".to_owned(), None)?;
         // Partitions that asked at the same time share the first answer.
         if let Some(identity) = self.identity.get() {
             return Ok(identity);
         }
-        let turn = self.turns.get() + 1;
-        self.turns.set(turn);
-        let identity = Identity { id: answer.producer_id, epoch: answer.producer_epoch, turn };
+        let generation = self.generations.get() + 1;
+        self.generations.set(generation);
+        let identity = ProducerIdentity {
+            id: response.producer_id,
+            epoch: response.producer_epoch,
+            generation,
+        };
         self.identity.set(Some(identity));
         Ok(identity)
     }
@@ -551,16 +567,16 @@ impl Inner {
         batch: Bytes,
     ) -> Result<(Option<i64>, Option<i64>), Error> {
         let topic = self.cluster.topic(&partition.topic, false).await?;
-        let leader = topic.partitions.get(&partition.partition).and_then(|found| found.leader);
+        let leader = topic.partitions.get(&partition.partition).and_then(|entry| entry.leader);
         let leader = leader
             .ok_or_else(|| Error::refused(partition.to_string(), ErrorCode::LeaderNotAvailable))?;
         let connection = self.cluster.broker(leader).await?;
-        let newest = match &self.transaction {
-            Some(_) => PRODUCE_IN_TRANSACTION,
-            None if topic.id.is_zero() => PRODUCE_BY_ID - 1,
+        let max_version = match &self.transaction {
+            Some(_) => TRANSACTION_V1_MAX_VERSION,
+            None if topic.id.is_zero() => TOPIC_ID_MIN_VERSION - 1,
             None => i16::MAX,
         };
-        let version = connection.version::<ProduceRequest>(newest)?;
+        let version = connection.version::<ProduceRequest>(max_version)?;
         let timeout = self.cluster.options().request_timeout;
         let data = PartitionProduceData {
             index: partition.partition,
@@ -580,18 +596,20 @@ impl Inner {
             ..Default::default()
         };
         if self.options.acks == Acks::None {
-            connection.tell(&body, version, timeout).await?;
+            connection.send_without_response(&body, version, timeout).await?;
             return Ok((None, None));
         }
         // The broker waits that long for its replicas; give the answer time to come back.
-        let patience = timeout.saturating_add(Duration::from_secs(5));
-        let answer = connection.ask_at(&body, version, patience).await?;
-        let answered = answer.responses.iter().flat_map(|topic| &topic.partition_responses);
-        let answered = answered.into_iter().find(|found| found.index == partition.partition);
-        let found = answered
+        let response_timeout = timeout.saturating_add(Duration::from_secs(5));
+        let response = connection.send_with_version(&body, version, response_timeout).await?;
+        let partition_response =
+            response.responses.iter().flat_map(|topic| &topic.partition_responses);
+        let partition_response =
+            partition_response.into_iter().find(|entry| entry.index == partition.partition);
+        let entry = partition_response
             .ok_or_else(|| Error::refused(partition.to_string(), ErrorCode::UnknownServerError))?;
-        Error::check(found.error_code, || partition.to_string(), found.error_message.as_ref())?;
-        let append_time = Some(found.log_append_time_ms).filter(|time| *time >= 0);
-        Ok((Some(found.base_offset).filter(|base| *base >= 0), append_time))
+        Error::check(entry.error_code, || partition.to_string(), entry.error_message.as_ref())?;
+        let append_time = Some(entry.log_append_time_ms).filter(|time| *time >= 0);
+        Ok((Some(entry.base_offset).filter(|base| *base >= 0), append_time))
     }
 }

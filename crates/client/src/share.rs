@@ -16,7 +16,7 @@ use wire::{
     ShareGroupHeartbeatRequest, Str, Uuid,
 };
 
-use crate::consumer::unpack;
+use crate::consumer::decode_batches;
 use crate::{Cluster, ConsumedRecord, Error, TopicPartition};
 
 /// The epoch that leaves a group or closes a session.
@@ -52,7 +52,7 @@ pub struct ShareOptions {
     /// Records per poll.
     pub max_records: i32,
     /// Whether `max_records` may not be exceeded to finish a batch.
-    pub is_strict: bool,
+    pub strict_max_records: bool,
     /// How long a poll waits for records.
     pub max_wait: Duration,
 }
@@ -64,7 +64,7 @@ impl ShareOptions {
             group: group.into(),
             topics,
             max_records: 500,
-            is_strict: false,
+            strict_max_records: false,
             max_wait: Duration::from_millis(500),
         }
     }
@@ -86,7 +86,7 @@ pub struct Delivery {
 
 /// The result of a poll.
 #[derive(Debug, Default)]
-pub struct Polled {
+pub struct PollResult {
     /// The acquired records.
     pub deliveries: Vec<Delivery>,
     /// Set if some acknowledgements that the poll sent were not confirmed.
@@ -107,7 +107,7 @@ pub struct ShareConsumer {
     pub options: ShareOptions,
     member_id: Str,
     member_epoch: i32,
-    heartbeat_at: Duration,
+    next_heartbeat_at: Duration,
     assignment: BTreeSet<PartitionKey>,
     sessions: BTreeMap<i32, Session>,
     polls: usize,
@@ -117,14 +117,14 @@ pub struct ShareConsumer {
 impl ShareConsumer {
     /// A member that joins with its first poll.
     pub fn new(cluster: Cluster, options: ShareOptions) -> Self {
-        let random = || u128::from(cluster.world().dice.next_u64("share-member"));
+        let random = || u128::from(cluster.world().rng.next_u64("share-member"));
         let member_id = Str::from(Uuid((random() << 64 | random()).to_be_bytes()).to_string());
         Self {
             cluster,
             options,
             member_id,
             member_epoch: 0,
-            heartbeat_at: Duration::ZERO,
+            next_heartbeat_at: Duration::ZERO,
             assignment: BTreeSet::new(),
             sessions: BTreeMap::new(),
             polls: 0,
@@ -134,27 +134,27 @@ impl ShareConsumer {
 
     /// Sends the queued acknowledgements, and fetches from the next broker. Does not retry: after an error, the
     /// acknowledgements are unconfirmed.
-    pub async fn poll(&mut self) -> Result<Polled, Error> {
+    pub async fn poll(&mut self) -> Result<PollResult, Error> {
         let result = self.poll_next_broker().await;
-        result.inspect_err(|_| self.cluster.forget())
+        result.inspect_err(|_| self.cluster.invalidate_cache())
     }
 
     /// Decodes the acquired records, each with its delivery count. Acknowledges offsets without a record as gaps.
     pub fn records(&mut self, delivery: &Delivery) -> Result<Vec<(ConsumedRecord, i16)>, Error> {
-        let (mut all, mut acquired) = (Vec::new(), Vec::new());
-        let next = unpack(&delivery.partition, 0, &delivery.batches, &[], &mut all)?;
-        let mut all = all.into_iter().peekable();
+        let (mut decoded, mut acquired) = (Vec::new(), Vec::new());
+        let next = decode_batches(&delivery.partition, 0, &delivery.batches, &[], &mut decoded)?;
+        let mut decoded = decoded.into_iter().peekable();
         for range in &delivery.ranges {
             if range.last_offset >= next {
                 let reason = "the acquired records are damaged or incomplete".to_owned();
-                return Err(Error::BadBatch {
+                return Err(Error::CorruptBatch {
                     partition: delivery.partition.to_string(),
                     offset: next,
                     reason,
                 });
             }
             let mut expected = range.first_offset;
-            while let Some(record) = all.next_if(|it| it.offset <= range.last_offset) {
+            while let Some(record) = decoded.next_if(|it| it.offset <= range.last_offset) {
                 if record.offset >= expected {
                     self.acknowledge(delivery, expected..=record.offset - 1, Ack::Gap);
                     expected = record.offset + 1;
@@ -191,7 +191,7 @@ impl ShareConsumer {
         // A session that cannot be closed ends with its connection.
         let _ = self.send_acks(true, |_, _| true).await;
         if self.member_epoch > 0 {
-            (self.member_epoch, self.heartbeat_at) = (FINAL_EPOCH, Duration::ZERO);
+            (self.member_epoch, self.next_heartbeat_at) = (FINAL_EPOCH, Duration::ZERO);
             let cluster = self.cluster.clone();
             cluster.retry(async || self.heartbeat().await).await?;
         }
@@ -201,7 +201,7 @@ impl ShareConsumer {
     /// Sends a heartbeat if one is due. Needed only between polls that are far apart.
     pub async fn heartbeat(&mut self) -> Result<(), Error> {
         let now = self.cluster.world().clock.tick();
-        if now < self.heartbeat_at {
+        if now < self.next_heartbeat_at {
             return Ok(());
         }
         let group = &self.options.group;
@@ -214,7 +214,7 @@ impl ShareConsumer {
         };
         let response = self
             .cluster
-            .ask_coordinator(group, &request, self.cluster.options().request_timeout)
+            .send_to_coordinator(group, &request, self.cluster.options().request_timeout)
             .await?;
         if let Some(ErrorCode::UnknownMemberId | ErrorCode::FencedMemberEpoch) =
             ErrorCode::from_number(response.error_code)
@@ -235,18 +235,18 @@ impl ShareConsumer {
                 .collect();
         }
         if !self.assignment.is_empty() {
-            self.heartbeat_at = now + millis(response.heartbeat_interval_ms);
+            self.next_heartbeat_at = now + millis(response.heartbeat_interval_ms);
         }
         Ok(())
     }
 
-    async fn poll_next_broker(&mut self) -> Result<Polled, Error> {
+    async fn poll_next_broker(&mut self) -> Result<PollResult, Error> {
         self.heartbeat().await?;
         let mut leaders = self.leaders().await?;
         if leaders.is_empty() {
             let ack_error = self.commit().await.err();
             self.cluster.world().clock.sleep(self.options.max_wait).await;
-            return Ok(Polled { ack_error, ..Polled::default() });
+            return Ok(PollResult { ack_error, ..PollResult::default() });
         }
         // An empty broker must not delay the others, so a poll waits only if all others were empty too.
         let wait = match self.empty_polls >= leaders.len() || leaders.len() == 1 {
@@ -259,9 +259,9 @@ impl ShareConsumer {
             !session.acks.is_empty()
                 && (id != broker || session.epoch == 0 || has_renewal(&session.acks))
         };
-        let mut polled = Polled {
+        let mut poll_result = PollResult {
             ack_error: self.send_acks(false, is_separate).await.err(),
-            ..Polled::default()
+            ..PollResult::default()
         };
         let response = self.fetch(broker, names.keys().copied().collect(), wait).await?;
         let (lock_duration, mut failure) = (millis(response.acquisition_lock_timeout_ms), None);
@@ -269,7 +269,7 @@ impl ShareConsumer {
             for it in topic.partitions {
                 let acked =
                     self.check(it.acknowledge_error_code, it.acknowledge_error_message.as_ref());
-                polled.ack_error = polled.ack_error.or(acked.err());
+                poll_result.ack_error = poll_result.ack_error.or(acked.err());
                 let Some(partition) = names.get(&(topic.topic_id, it.partition_index)).cloned()
                 else {
                     continue;
@@ -277,12 +277,12 @@ impl ShareConsumer {
                 if let Err(error) =
                     Error::check(it.error_code, || partition.to_string(), it.error_message.as_ref())
                 {
-                    self.cluster.forget();
+                    self.cluster.invalidate_cache();
                     failure = Some(error);
                 } else if !it.acquired_records.is_empty() {
                     let (ranges, batches) =
                         (it.acquired_records, it.records.unwrap_or_default().into_bytes());
-                    polled.deliveries.push(Delivery {
+                    poll_result.deliveries.push(Delivery {
                         partition,
                         ranges,
                         lock_duration,
@@ -293,8 +293,8 @@ impl ShareConsumer {
                 }
             }
         }
-        self.empty_polls = if polled.deliveries.is_empty() { self.empty_polls + 1 } else { 0 };
-        failure.filter(|_| polled.deliveries.is_empty()).map_or(Ok(polled), Err)
+        self.empty_polls = if poll_result.deliveries.is_empty() { self.empty_polls + 1 } else { 0 };
+        failure.filter(|_| poll_result.deliveries.is_empty()).map_or(Ok(poll_result), Err)
     }
 
     /// The assigned partitions that have a leader, by leader.
@@ -313,7 +313,7 @@ impl ShareConsumer {
                         .or_default()
                         .insert((id, index), TopicPartition::new(name, index));
                 }
-                None => self.cluster.forget(),
+                None => self.cluster.invalidate_cache(),
             }
         }
         Ok(leaders.into_iter().collect())
@@ -322,18 +322,18 @@ impl ShareConsumer {
     async fn fetch(
         &mut self,
         broker: i32,
-        wanted: BTreeSet<PartitionKey>,
+        assigned: BTreeSet<PartitionKey>,
         wait: Duration,
     ) -> Result<ShareFetchResponse, Error> {
         // After an error or a cancellation, the next fetch opens a new session.
         let Session { epoch, partitions, mut acks } =
             std::mem::take(self.sessions.entry(broker).or_default());
-        for added in wanted.difference(&partitions) {
+        for added in assigned.difference(&partitions) {
             acks.entry(*added).or_default();
         }
         let known: BTreeSet<_> = partitions.iter().chain(acks.keys()).copied().collect();
         let forgotten =
-            by_topic(known.difference(&wanted).map(|key| (*key, ())), |index, ()| index);
+            by_topic(known.difference(&assigned).map(|key| (*key, ())), |index, ()| index);
         let topics = by_topic(acks, |partition_index, acks| {
             let batches = acks.into_iter().map(|(first_offset, (last_offset, kind))| {
                 fetch::AcknowledgementBatch {
@@ -358,7 +358,7 @@ impl ShareConsumer {
             max_bytes: MAX_BYTES,
             max_records: self.options.max_records,
             batch_size: self.options.max_records,
-            share_acquire_mode: self.options.is_strict.into(),
+            share_acquire_mode: self.options.strict_max_records.into(),
             topics: topics
                 .map(|(topic_id, partitions)| fetch::FetchTopic {
                     topic_id,
@@ -376,9 +376,9 @@ impl ShareConsumer {
             ..Default::default()
         };
         let timeout = self.cluster.options().request_timeout.saturating_add(wait);
-        let response = self.cluster.broker(broker).await?.ask(&request, timeout).await?;
+        let response = self.cluster.broker(broker).await?.send(&request, timeout).await?;
         self.check(response.error_code, response.error_message.as_ref())?;
-        self.resume(broker, epoch, wanted);
+        self.resume(broker, epoch, assigned);
         Ok(response)
     }
 
@@ -431,7 +431,7 @@ impl ShareConsumer {
                 .collect(),
             ..Default::default()
         };
-        let response = self.cluster.ask_broker(broker, &request).await?;
+        let response = self.cluster.send_to_broker(broker, &request).await?;
         self.check(response.error_code, response.error_message.as_ref())?;
         self.resume(broker, session.epoch, session.partitions);
         let mut results = response.responses.iter().flat_map(|topic| &topic.partitions);

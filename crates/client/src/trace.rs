@@ -7,8 +7,8 @@ tokio::task_local! {
 }
 
 /// Has each request that `work` itself makes say that it is part of this trace; not those of tasks that it starts.
-pub fn within<F: Future>(trace: TraceContext, work: F) -> impl Future<Output = F::Output> {
-    CURRENT.scope(trace, work)
+pub fn within<F: Future>(trace: TraceContext, future: F) -> impl Future<Output = F::Output> {
+    CURRENT.scope(trace, future)
 }
 
 /// What the caller is [`within`], if anything.

@@ -85,7 +85,7 @@ impl TransactionalProducer {
             ..Default::default()
         };
         let response =
-            self.ask(Destination::Coordinator, &request, 5, |it| Some(it.error_code)).await?;
+            self.call(Destination::Coordinator, &request, 5, |it| Some(it.error_code)).await?;
         (self.producer_id, self.epoch) = (response.producer_id, response.producer_epoch);
         self.sequences.clear();
         self.added.clear();
@@ -128,7 +128,7 @@ impl TransactionalProducer {
         };
         let version = if self.options.is_v2 { 12 } else { 11 };
         let response = self
-            .ask(Destination::Leader(partition), &request, version, |it| {
+            .call(Destination::Leader(partition), &request, version, |it| {
                 Some(it.responses.first()?.partition_responses.first()?.error_code)
             })
             .await?;
@@ -157,7 +157,7 @@ impl TransactionalProducer {
             }],
             ..Default::default()
         };
-        self.ask(Destination::Coordinator, &request, 3, |it| {
+        self.call(Destination::Coordinator, &request, 3, |it| {
             let topic = it.results_by_topic_v3_and_below.first()?;
             Some(topic.results_by_partition.first()?.partition_error_code)
         })
@@ -185,7 +185,7 @@ impl TransactionalProducer {
                 group_id: group.into(),
                 ..Default::default()
             };
-            self.ask(Destination::Coordinator, &request, 4, |it| Some(it.error_code)).await?;
+            self.call(Destination::Coordinator, &request, 4, |it| Some(it.error_code)).await?;
         }
         let offset = TxnOffsetCommitRequestPartition {
             partition_index: partition.partition,
@@ -205,7 +205,7 @@ impl TransactionalProducer {
             ..Default::default()
         };
         let version = if self.options.is_v2 { 5 } else { 4 };
-        self.ask(Destination::Group(group), &request, version, |it| {
+        self.call(Destination::Group(group), &request, version, |it| {
             Some(it.topics.first()?.partitions.first()?.error_code)
         })
         .await
@@ -233,7 +233,7 @@ impl TransactionalProducer {
             ..Default::default()
         };
         let response = self
-            .ask(Destination::Group(group), &request, 7, |it| match it.error_code {
+            .call(Destination::Group(group), &request, 7, |it| match it.error_code {
                 0 => Some(it.topics.first()?.partitions.first()?.error_code),
                 code => Some(code),
             })
@@ -266,8 +266,9 @@ impl TransactionalProducer {
             ..Default::default()
         };
         let version = if self.options.is_v2 { 5 } else { 4 };
-        let response =
-            self.ask(Destination::Coordinator, &request, version, |it| Some(it.error_code)).await?;
+        let response = self
+            .call(Destination::Coordinator, &request, version, |it| Some(it.error_code))
+            .await?;
         self.added.clear();
         if response.producer_id >= 0 {
             (self.producer_id, self.epoch) = (response.producer_id, response.producer_epoch);
@@ -281,23 +282,24 @@ impl TransactionalProducer {
     }
 
     /// Sends a request with retries. `code` finds the error code in the response.
-    async fn ask<R: Request>(
+    async fn call<R: Request>(
         &self,
-        to: Destination<'_>,
+        destination: Destination<'_>,
         request: &R,
-        newest: i16,
+        max_version: i16,
         code: fn(&R::Response) -> Option<i16>,
     ) -> Result<R::Response, Error> {
         let attempt = async || {
-            let connection = self.cluster.broker(self.locate(&to).await?).await?;
+            let connection = self.cluster.broker(self.locate(&destination).await?).await?;
             let timeout = self.cluster.options().request_timeout;
-            let response =
-                connection.ask_at(request, connection.version::<R>(newest)?, timeout).await?;
+            let response = connection
+                .send_with_version(request, connection.version::<R>(max_version)?, timeout)
+                .await?;
             let code = code(&response).unwrap_or(ErrorCode::UnknownServerError.number());
             Error::check(code, || format!("{} of {}", R::API_KEY, self.options.id), None)?;
             Ok(response)
         };
-        self.cluster.retry(attempt).await.inspect_err(|_| self.cluster.forget())
+        self.cluster.retry(attempt).await.inspect_err(|_| self.cluster.invalidate_cache())
     }
 
     async fn locate(&self, destination: &Destination<'_>) -> Result<i32, Error> {

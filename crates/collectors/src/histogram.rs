@@ -6,52 +6,52 @@ use std::time::Duration;
 use prometheus::proto;
 
 /// Upper bounds of the buckets in microseconds, from a page cache write to a client's timeout.
-const ENDS: &[u64] = &[
+const BUCKET_BOUNDS_MICROS: &[u64] = &[
     500, 1_000, 2_500, 5_000, 10_000, 25_000, 50_000, 100_000, 250_000, 1_000_000, 5_000_000,
     30_000_000,
 ];
 
-const BUCKETS: usize = ENDS.len() + 1;
+const BUCKETS: usize = BUCKET_BOUNDS_MICROS.len() + 1;
 
 /// Counts durations. Costs two relaxed additions each.
 #[derive(Debug, Default)]
 pub struct Histogram {
     buckets: [AtomicU64; BUCKETS],
-    micros: AtomicU64,
+    sum_micros: AtomicU64,
 }
 
 impl Histogram {
     /// Something took so long.
-    pub fn observe(&self, took: Duration) {
-        let micros = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
-        let bucket = ENDS.partition_point(|end| *end < micros);
+    pub fn observe(&self, duration: Duration) {
+        let micros = u64::try_from(duration.as_micros()).unwrap_or(u64::MAX);
+        let bucket = BUCKET_BOUNDS_MICROS.partition_point(|bound| *bound < micros);
         self.buckets[bucket].fetch_add(1, Ordering::Relaxed);
-        self.micros.fetch_add(micros, Ordering::Relaxed);
+        self.sum_micros.fetch_add(micros, Ordering::Relaxed);
     }
 
     /// What was seen until now.
-    pub fn read(&self) -> Observed {
-        Observed {
+    pub fn read(&self) -> HistogramSnapshot {
+        HistogramSnapshot {
             buckets: std::array::from_fn(|bucket| self.buckets[bucket].load(Ordering::Relaxed)),
-            micros: self.micros.load(Ordering::Relaxed),
+            sum_micros: self.sum_micros.load(Ordering::Relaxed),
         }
     }
 }
 
 /// What histograms have seen.
 #[derive(Clone, Debug, Default)]
-pub struct Observed {
+pub struct HistogramSnapshot {
     buckets: [u64; BUCKETS],
-    micros: u64,
+    sum_micros: u64,
 }
 
-impl Observed {
+impl HistogramSnapshot {
     /// Takes in what another histogram has seen.
     pub fn add(&mut self, other: &Self) {
-        for (mine, others) in self.buckets.iter_mut().zip(other.buckets) {
-            *mine += others;
+        for (count, other_count) in self.buckets.iter_mut().zip(other.buckets) {
+            *count += other_count;
         }
-        self.micros += other.micros;
+        self.sum_micros += other.sum_micros;
     }
 
     /// How many there were.
@@ -61,17 +61,17 @@ impl Observed {
 
     pub(crate) fn to_proto(&self) -> proto::Histogram {
         let mut total = 0;
-        let buckets = ENDS.iter().zip(self.buckets).map(|(&end, count)| {
+        let buckets = BUCKET_BOUNDS_MICROS.iter().zip(self.buckets).map(|(&bound, count)| {
             total += count;
             let mut bucket = proto::Bucket::default();
-            bucket.set_upper_bound(end as f64 / 1e6);
+            bucket.set_upper_bound(bound as f64 / 1e6);
             bucket.set_cumulative_count(total);
             bucket
         });
         let mut histogram = proto::Histogram::default();
         histogram.set_bucket(buckets.collect());
         histogram.set_sample_count(self.count());
-        histogram.set_sample_sum(self.micros as f64 / 1e6);
+        histogram.set_sample_sum(self.sum_micros as f64 / 1e6);
         histogram
     }
 }

@@ -10,7 +10,7 @@ use std::fmt;
 use prometheus::TextEncoder;
 use prometheus::proto::{MetricFamily, MetricType};
 
-pub use histogram::{Histogram, Observed};
+pub use histogram::{Histogram, HistogramSnapshot};
 pub use reference::{Chapter, Program, reference};
 pub use samples::{Number, Samples};
 
@@ -120,7 +120,7 @@ macro_rules! rows {
 }
 
 /// Collects and encodes all rows. Only one metric family is held in memory at a time.
-pub fn page<S: 'static>(sections: &[Section<S>], snapshot: &S) -> String {
+pub fn encode<S: 'static>(sections: &[Section<S>], snapshot: &S) -> String {
     let mut text = String::new();
     let rows = sections.iter().flat_map(|section| section.rows);
     for family in rows.filter_map(|row| row.collect(snapshot)) {
@@ -137,35 +137,35 @@ mod tests {
 
     use super::*;
 
-    struct Seen {
+    struct Snapshot {
         topics: Vec<(String, u64)>,
-        took: Observed,
+        flush_durations: HistogramSnapshot,
     }
 
-    const SECTIONS: &[Section<Seen>] = &[Section {
+    const SECTIONS: &[Section<Snapshot>] = &[Section {
         title: "All",
-        rows: rows! { Seen;
+        rows: rows! { Snapshot;
             /// Bytes of
             /// a topic
-            Gauge topic_bytes(topic) = |seen, to| {
-                for (topic, bytes) in &seen.topics {
-                    to.of(&[topic], *bytes);
+            Gauge topic_bytes(topic) = |snapshot, samples| {
+                for (topic, bytes) in &snapshot.topics {
+                    samples.add(&[topic], *bytes);
                 }
             };
 
             /// Time that a flush takes
-            Histogram flush_duration_seconds() = |seen, to| to.histogram(&[], &seen.took);
+            Histogram flush_duration_seconds() = |snapshot, samples| samples.histogram(&[], &snapshot.flush_durations);
         },
     }];
 
     #[test]
-    fn a_page_holds_what_prometheus_reads() {
+    fn output_is_in_the_prometheus_text_format() {
         let flushes = Histogram::default();
         flushes.observe(Duration::from_micros(500));
         flushes.observe(Duration::from_millis(7));
         flushes.observe(Duration::from_secs(60));
         let topics = vec![("a\"b\\c\nd".to_owned(), 7)];
-        let text = page(SECTIONS, &Seen { topics, took: flushes.read() });
+        let text = encode(SECTIONS, &Snapshot { topics, flush_durations: flushes.read() });
         let head = "# HELP klamm_topic_bytes Bytes of a topic\n# TYPE klamm_topic_bytes gauge\n";
         let sample = "klamm_topic_bytes{topic=\"a\\\"b\\\\c\\nd\"} 7\n";
         assert!(text.starts_with(&format!("{head}{sample}")), "{text}");
@@ -182,13 +182,16 @@ mod tests {
     }
 
     #[test]
-    fn a_metric_without_a_value_is_left_out() {
-        let text = page(SECTIONS, &Seen { topics: Vec::new(), took: Observed::default() });
+    fn metric_without_samples_is_omitted() {
+        let text = encode(
+            SECTIONS,
+            &Snapshot { topics: Vec::new(), flush_durations: HistogramSnapshot::default() },
+        );
         assert!(!text.contains("topic_bytes"), "{text}");
     }
 
     #[test]
-    fn the_name_tells_the_unit() {
+    fn unit_is_derived_from_the_name() {
         let unit = |name| Metric { name, kind: Kind::Gauge, labels: &[], help: "" }.unit();
         assert_eq!(unit("received_bytes_total"), Some("bytes"));
         assert_eq!(unit("lag_seconds"), Some("seconds"));

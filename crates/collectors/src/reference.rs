@@ -4,7 +4,7 @@ use std::fmt::Write;
 
 use crate::{Metric, PREFIX, Section};
 
-const HEAD: &str = "\
+const PREAMBLE: &str = "\
 <!-- Generated. `KLAMM_UPDATE=1 cargo test -p klamm metrics` updates it. -->
 
 # Metrics
@@ -18,7 +18,7 @@ pub struct Program {
     /// Its name.
     pub name: &'static str,
     /// What all of its metrics have in common, as Markdown.
-    pub about: &'static str,
+    pub description: &'static str,
     /// Its metrics, by subject.
     pub chapters: Vec<Chapter>,
 }
@@ -40,10 +40,10 @@ impl<S: 'static> From<&Section<S>> for Chapter {
 
 /// The reference of what these programs tell, as Markdown.
 pub fn reference(programs: &[Program]) -> String {
-    let mut out = HEAD.to_owned();
-    for Program { name, about, chapters } in programs {
+    let mut out = PREAMBLE.to_owned();
+    for Program { name, description, chapters } in programs {
         // Writing to a string cannot fail.
-        let _ = write!(out, "\n## {name}\n\n{}\n", about.trim());
+        let _ = write!(out, "\n## {name}\n\n{}\n", description.trim());
         for Chapter { title, metrics } in chapters {
             let _ = write!(out, "\n### {title}\n\n| Metric | Kind | Labels | Description |\n");
             out.push_str("| --- | --- | --- | --- |\n");

@@ -2,7 +2,7 @@
 
 use prometheus::proto;
 
-use crate::histogram::Observed;
+use crate::histogram::HistogramSnapshot;
 use crate::{Kind, Metric};
 
 /// A sample value.
@@ -35,11 +35,11 @@ impl<'a> Samples<'a> {
 
     /// Adds the value of a metric without labels.
     pub fn value(&mut self, value: impl Number) {
-        self.of(&[], value);
+        self.add(&[], value);
     }
 
     /// Adds a series. The label values are in the order of the metric's label names.
-    pub fn of(&mut self, labels: &[&str], value: impl Number) {
+    pub fn add(&mut self, labels: &[&str], value: impl Number) {
         debug_assert_ne!(self.metric.kind, Kind::Histogram, "{}", self.metric.name);
         let mut series = self.labelled(labels);
         if self.metric.kind == Kind::Counter {
@@ -55,7 +55,7 @@ impl<'a> Samples<'a> {
     }
 
     /// Adds a histogram series.
-    pub fn histogram(&mut self, labels: &[&str], observed: &Observed) {
+    pub fn histogram(&mut self, labels: &[&str], observed: &HistogramSnapshot) {
         debug_assert_eq!(self.metric.kind, Kind::Histogram, "{}", self.metric.name);
         let mut series = self.labelled(labels);
         series.set_histogram(observed.to_proto());

@@ -3,7 +3,7 @@
 use crate::Properties;
 use crate::rows::{broker, client_metrics, group, topic};
 use crate::setting::{Effect, Kind, Setting};
-use crate::settings::{Found, Settings};
+use crate::settings::{LayerEntry, Settings};
 
 /// Where a value comes from, with the codes of DescribeConfigs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -45,7 +45,7 @@ pub struct Synonym {
 
 /// One setting as DescribeConfigs shows it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Described {
+pub struct ConfigDescription {
     /// The key.
     pub key: &'static str,
     /// The value in force; `None` if it is null or never shown.
@@ -64,7 +64,7 @@ pub struct Described {
     pub documentation: String,
 }
 
-impl Described {
+impl ConfigDescription {
     /// Whether no layer names it: `IsDefault` of version 0.
     pub fn is_default(&self) -> bool {
         self.source == Source::Default
@@ -73,71 +73,81 @@ impl Described {
 
 impl Settings {
     /// Every setting of a topic with these overrides.
-    pub fn describe_topic(&self, overrides: &Properties) -> Vec<Described> {
+    pub fn describe_topic(&self, overrides: &Properties) -> Vec<ConfigDescription> {
         let describe = |row: &'static Setting| {
-            let own = overrides.get(row.key).map(|text| synonym(row, text, Source::DynamicTopic));
-            let inherited =
-                self.layers().aliases(row).map(|found| synonym_of(row, found)).collect::<Vec<_>>();
-            let mut synonyms: Vec<_> = own.into_iter().chain(inherited).collect();
+            let override_synonym =
+                overrides.get(row.key).map(|text| synonym(row, text, Source::DynamicTopic));
+            let inherited = self
+                .layers()
+                .aliases(row)
+                .map(|entry| layer_synonym(row, entry))
+                .collect::<Vec<_>>();
+            let mut synonyms: Vec<_> = override_synonym.into_iter().chain(inherited).collect();
             synonyms.extend(broker_default(row));
-            described(row, self.topic_value(row, overrides), synonyms)
+            build_description(row, self.topic_value(row, overrides), synonyms)
         };
         sorted(topic::rows().map(describe).collect())
     }
 
     /// Every setting of this broker.
-    pub fn describe_broker(&self) -> Vec<Described> {
+    pub fn describe_broker(&self) -> Vec<ConfigDescription> {
         let describe = |row: &'static Setting| {
-            let found: Vec<Found<'_>> = self.layers().broker_names(row).collect();
+            let entries: Vec<LayerEntry<'_>> = self.layers().broker_entries(row).collect();
             let value = match row.key {
                 "broker.id" => Some(self.broker.node_id.to_string()),
-                _ => found.first().map(Found::scaled),
+                _ => entries.first().map(LayerEntry::scaled),
             };
-            let mut synonyms: Vec<_> = found.into_iter().map(|one| synonym_of(row, one)).collect();
+            let mut synonyms: Vec<_> =
+                entries.into_iter().map(|entry| layer_synonym(row, entry)).collect();
             synonyms.extend(row.default.map(|text| synonym(row, text, Source::Default)));
-            described(row, value.or_else(|| row.default.map(str::to_owned)), synonyms)
+            build_description(row, value.or_else(|| row.default.map(str::to_owned)), synonyms)
         };
         sorted(broker::rows().map(describe).collect())
     }
 
     /// What AlterConfigs set for all brokers (the broker resource `""`), and nothing else.
-    pub fn describe_all_brokers(&self) -> Vec<Described> {
+    pub fn describe_all_brokers(&self) -> Vec<ConfigDescription> {
         let describe = |row: &'static Setting| {
             let text = self.cluster_layer().get(row.key)?;
             let synonyms = vec![synonym(row, text, Source::DynamicDefaultBroker)];
-            Some(described(row, Some(text.trim().to_owned()), synonyms))
+            Some(build_description(row, Some(text.trim().to_owned()), synonyms))
         };
         sorted(broker::rows().filter_map(describe).collect())
     }
 
     /// Every setting of a group with these overrides.
-    pub fn describe_group(&self, overrides: &Properties) -> Vec<Described> {
+    pub fn describe_group(&self, overrides: &Properties) -> Vec<ConfigDescription> {
         let describe = |row: &'static Setting| {
-            let own = overrides.get(row.key);
+            let override_value = overrides.get(row.key);
             let mut synonyms: Vec<_> =
-                own.map(|text| synonym(row, text, Source::Group)).into_iter().collect();
-            synonyms.extend(self.layers().aliases(row).map(|found| synonym_of(row, found)));
+                override_value.map(|text| synonym(row, text, Source::Group)).into_iter().collect();
+            synonyms.extend(self.layers().aliases(row).map(|entry| layer_synonym(row, entry)));
             synonyms.extend(row.default.map(|text| synonym(row, text, Source::Default)));
             let value = self.group_value(row, overrides);
-            described(row, value, synonyms)
+            build_description(row, value, synonyms)
         };
         sorted(group::rows().map(describe).collect())
     }
 
     /// Every setting of a client metrics subscription with these overrides.
-    pub fn describe_subscription(overrides: &Properties) -> Vec<Described> {
+    pub fn describe_subscription(overrides: &Properties) -> Vec<ConfigDescription> {
         let describe = |row: &'static Setting| {
-            let own = overrides.get(row.key).map(|text| synonym(row, text, Source::ClientMetrics));
+            let override_synonym =
+                overrides.get(row.key).map(|text| synonym(row, text, Source::ClientMetrics));
             let default = row.default.map(|text| synonym(row, text, Source::Default));
-            let synonyms: Vec<_> = own.into_iter().chain(default).collect();
-            described(row, synonyms.first().and_then(|it| it.value.clone()), synonyms)
+            let synonyms: Vec<_> = override_synonym.into_iter().chain(default).collect();
+            build_description(row, synonyms.first().and_then(|it| it.value.clone()), synonyms)
         };
         client_metrics::rows().map(describe).collect()
     }
 }
 
-fn described(row: &'static Setting, value: Option<String>, synonyms: Vec<Synonym>) -> Described {
-    Described {
+fn build_description(
+    row: &'static Setting,
+    value: Option<String>,
+    synonyms: Vec<Synonym>,
+) -> ConfigDescription {
+    ConfigDescription {
         key: row.key,
         value: value.filter(|_| !row.is_sensitive()).map(|text| row.canonical(&text)),
         source: synonyms.first().map_or(Source::Default, |first| first.source),
@@ -154,9 +164,9 @@ fn synonym(row: &Setting, text: &str, source: Source) -> Synonym {
     Synonym { key: row.key, value, source }
 }
 
-fn synonym_of(row: &Setting, found: Found<'_>) -> Synonym {
-    let value = (!row.is_sensitive()).then(|| row.canonical(found.text));
-    Synonym { key: found.alias.key, value, source: found.source }
+fn layer_synonym(row: &Setting, entry: LayerEntry<'_>) -> Synonym {
+    let value = (!row.is_sensitive()).then(|| row.canonical(entry.text));
+    Synonym { key: entry.alias.key, value, source: entry.source }
 }
 
 /// The default that a topic setting inherits, if its first broker-wide name has one. Kafka omits those in other units.
@@ -170,14 +180,14 @@ fn broker_default(row: &Setting) -> Option<Synonym> {
 fn documentation(row: &Setting) -> String {
     let doc = row.doc.trim();
     match row.effect {
-        Effect::Acts => doc.to_owned(),
-        Effect::Inert(why) => format!("{doc} (Accepted without effect: {why}.)"),
-        Effect::Refused(why) => format!("{doc} (Only the default is accepted: {why}.)"),
+        Effect::Effective => doc.to_owned(),
+        Effect::Ignored(reason) => format!("{doc} (Accepted without effect: {reason}.)"),
+        Effect::Refused(reason) => format!("{doc} (Only the default is accepted: {reason}.)"),
     }
 }
 
-fn sorted(mut settings: Vec<Described>) -> Vec<Described> {
-    settings.sort_by_key(|one| one.key);
+fn sorted(mut settings: Vec<ConfigDescription>) -> Vec<ConfigDescription> {
+    settings.sort_by_key(|entry| entry.key);
     settings
 }
 

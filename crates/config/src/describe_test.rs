@@ -4,20 +4,20 @@ use std::fmt::Write;
 
 use expect_test::{Expect, expect};
 
-use crate::{Described, Properties, Settings};
+use crate::{ConfigDescription, Properties, Settings};
 
 fn properties(pairs: &[(&str, &str)]) -> Properties {
     pairs.iter().map(|&(key, value)| (key.to_owned(), value.to_owned())).collect()
 }
 
-fn check(described: &[Described], keys: &[&str], expected: &Expect) {
+fn check(descriptions: &[ConfigDescription], keys: &[&str], expected: &Expect) {
     let mut out = String::new();
-    for one in described.iter().filter(|one| keys.contains(&one.key)) {
-        let _ = write!(out, "{}={:?} {:?}", one.key, one.value, one.source);
-        if one.read_only {
+    for entry in descriptions.iter().filter(|entry| keys.contains(&entry.key)) {
+        let _ = write!(out, "{}={:?} {:?}", entry.key, entry.value, entry.source);
+        if entry.read_only {
             out.push_str(" read-only");
         }
-        for synonym in &one.synonyms {
+        for synonym in &entry.synonyms {
             let _ = write!(out, "\n  {}={:?} {:?}", synonym.key, synonym.value, synonym.source);
         }
         out.push('\n');
@@ -26,14 +26,14 @@ fn check(described: &[Described], keys: &[&str], expected: &Expect) {
 }
 
 fn settings() -> Settings {
-    let fixed = properties(&[("log.retention.hours", "2"), ("node.id", "7")]);
+    let static_layer = properties(&[("log.retention.hours", "2"), ("node.id", "7")]);
     let cluster = properties(&[("message.max.bytes", " 2000 ")]);
     let node = properties(&[("message.max.bytes", "4000")]);
-    Settings::resolve(fixed).unwrap().with_dynamic(cluster, node).unwrap()
+    Settings::resolve(static_layer).unwrap().with_dynamic(cluster, node).unwrap()
 }
 
 #[test]
-fn a_topic_shows_where_each_value_comes_from() {
+fn topic_description_shows_the_source_of_each_value() {
     let topic = properties(&[("cleanup.policy", "compact , delete"), ("retention.ms", "5")]);
     let keys =
         ["cleanup.policy", "retention.ms", "max.message.bytes", "segment.ms", "remote.copy.lag.ms"];
@@ -67,7 +67,7 @@ fn a_topic_shows_where_each_value_comes_from() {
 }
 
 #[test]
-fn a_broker_shows_where_each_value_comes_from() {
+fn broker_description_shows_the_source_of_each_value() {
     let keys = ["node.id", "message.max.bytes", "log.retention.ms", "klamm.cluster.id"];
     check(
         &settings().describe_broker(),
@@ -95,7 +95,7 @@ fn a_broker_shows_where_each_value_comes_from() {
 }
 
 #[test]
-fn a_group_shows_its_overrides() {
+fn group_description_shows_overrides() {
     let group = properties(&[("consumer.session.timeout.ms", "50000")]);
     let keys = ["consumer.session.timeout.ms", "consumer.heartbeat.interval.ms"];
     check(
@@ -112,13 +112,13 @@ fn a_group_shows_its_overrides() {
 }
 
 #[test]
-fn what_is_described_is_sorted_and_documented() {
-    for described in [
+fn descriptions_are_sorted_and_documented() {
+    for descriptions in [
         settings().describe_broker(),
         settings().describe_topic(&Properties::new()),
         settings().describe_group(&Properties::new()),
     ] {
-        assert!(described.windows(2).all(|pair| pair[0].key < pair[1].key));
-        assert!(described.iter().all(|one| one.documentation.ends_with(['.', ')'])));
+        assert!(descriptions.windows(2).all(|pair| pair[0].key < pair[1].key));
+        assert!(descriptions.iter().all(|entry| entry.documentation.ends_with(['.', ')'])));
     }
 }

@@ -8,10 +8,10 @@ use crate::settings::Scope;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ConfigError {
     /// No table has this key.
-    #[error("unknown {what} setting: {key}{}", hint(nearest.as_deref()))]
+    #[error("unknown {resource} setting: {key}{}", hint(nearest.as_deref()))]
     Unknown {
         /// `topic`, `broker` or `group`.
-        what: &'static str,
+        resource: &'static str,
         /// The key as written.
         key: String,
         /// The known key that looks most like it.
@@ -80,10 +80,10 @@ pub enum ConfigError {
     #[error("{0}")]
     Security(String),
     /// A line, a variable or an argument that is no setting at all.
-    #[error("{place}: {problem}")]
+    #[error("{location}: {problem}")]
     Syntax {
         /// `line 3`, `--set`, …
-        place: String,
+        location: String,
         /// What was expected and what was found.
         problem: String,
     },
@@ -92,11 +92,15 @@ pub enum ConfigError {
 impl ConfigError {
     /// The error for a key that is not among `known`.
     pub(crate) fn unknown(
-        what: &'static str,
+        resource: &'static str,
         key: &str,
         known: impl Iterator<Item = &'static str>,
     ) -> Self {
-        Self::Unknown { what, key: key.to_owned(), nearest: nearest(key, known).map(str::to_owned) }
+        Self::Unknown {
+            resource,
+            key: key.to_owned(),
+            nearest: nearest(key, known).map(str::to_owned),
+        }
     }
 }
 
@@ -112,17 +116,17 @@ fn hint(nearest: Option<&str>) -> String {
 }
 
 /// The longest key that is worth comparing: none of ours is half as long.
-const COMPARED_MAX: usize = 128;
+const SUGGESTION_KEY_LEN_MAX: usize = 128;
 
 /// The known key that takes the fewest edits, unless that would be a third of it or more.
 fn nearest(key: &str, known: impl Iterator<Item = &'static str>) -> Option<&'static str> {
-    if key.len() > COMPARED_MAX {
+    if key.len() > SUGGESTION_KEY_LEN_MAX {
         return None;
     }
     known
         .map(|candidate| (edits(key, candidate), candidate))
         .min()
-        .filter(|(edits, candidate)| edits * 3 < candidate.len())
+        .filter(|(distance, candidate)| distance * 3 < candidate.len())
         .map(|(_, candidate)| candidate)
 }
 
@@ -131,7 +135,7 @@ mod tests {
     use super::{edits, nearest};
 
     #[test]
-    fn edits_are_counted() {
+    fn edit_distance_is_correct_and_symmetric() {
         for (a, b, expected) in
             [("", "", 0), ("", "abc", 3), ("kitten", "sitting", 3), ("log.dir", "log.dirs", 1)]
         {
@@ -141,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_near_to_nonsense() {
+    fn only_similar_keys_are_suggested() {
         let known = ["retention.ms", "segment.bytes"];
         assert_eq!(nearest("retension.ms", known.into_iter()), Some("retention.ms"));
         assert_eq!(nearest("retention_ms", known.into_iter()), Some("retention.ms"));

@@ -10,7 +10,7 @@ use crate::{Setting, Settings};
 pub fn warnings<'a>(rows: impl IntoIterator<Item = &'a Setting>) -> Vec<String> {
     let mut by_reason: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for row in rows {
-        if let Effect::Inert(reason) = row.effect {
+        if let Effect::Ignored(reason) = row.effect {
             by_reason.entry(reason).or_default().push(row.key);
         }
     }
@@ -23,12 +23,17 @@ pub fn warnings<'a>(rows: impl IntoIterator<Item = &'a Setting>) -> Vec<String> 
 impl Settings {
     /// Warnings about static broker settings that have no effect, or probably not the intended one.
     pub fn warnings(&self) -> Vec<String> {
-        let rows = || self.fixed.keys().filter_map(|key| broker::find(key).ok());
-        let mut all = warnings(rows());
-        let mut ignore = |key: &str, reason: &str| all.push(format!("ignoring {key}: {reason}"));
+        let rows = || self.static_layer.keys().filter_map(|key| broker::find(key).ok());
+        let mut messages = warnings(rows());
+        let mut ignore =
+            |key: &str, reason: &str| messages.push(format!("ignoring {key}: {reason}"));
         for row in rows() {
             for alias in row.aliases {
-                if self.fixed.get(alias.key).is_some_and(|value| *value != self.fixed[row.key]) {
+                if self
+                    .static_layer
+                    .get(alias.key)
+                    .is_some_and(|value| *value != self.static_layer[row.key])
+                {
                     ignore(alias.key, &format!("{} takes precedence", row.key));
                 }
             }
@@ -51,22 +56,23 @@ impl Settings {
             );
         }
         let (key, interval) = ("broker.heartbeat.interval.ms", broker.broker_heartbeat_interval_ms);
-        if self.fixed.get(key).is_some_and(|value| value.trim().parse() != Ok(interval)) {
+        if self.static_layer.get(key).is_some_and(|value| value.trim().parse() != Ok(interval)) {
             let reason = format!(
                 "it is too long for the default broker.session.timeout.ms, so {interval} is used; \
                  set both on every node to change it"
             );
             ignore(key, &reason);
         }
-        for (key, value) in &self.fixed {
+        for (key, value) in &self.static_layer {
             if ['"', '\'']
                 .iter()
                 .any(|quote| value.starts_with(*quote) && value.trim_end().ends_with(*quote))
             {
-                all.push(format!("the quotes around {key} are part of its value; remove them"));
+                messages
+                    .push(format!("the quotes around {key} are part of its value; remove them"));
             }
         }
-        all
+        messages
     }
 }
 
@@ -124,11 +130,11 @@ mod tests {
                 .chain(security())
                 .chain(groups())
         };
-        for row in broker::rows().filter(|row| row.effect == Effect::Acts) {
+        for row in broker::rows().filter(|row| row.effect == Effect::Effective) {
             let reads_it = |it: &Setting| {
                 it.key == row.key || it.aliases.iter().any(|alias| alias.key == row.key)
             };
-            assert!(read().any(|it| it.effect == Effect::Acts && reads_it(it)), "{}", row.key);
+            assert!(read().any(|it| it.effect == Effect::Effective && reads_it(it)), "{}", row.key);
         }
     }
 

@@ -20,22 +20,22 @@ pub struct KafkaEnvironment {
 impl KafkaEnvironment {
     /// Classifies the variables of `environment`.
     pub fn read(environment: impl IntoIterator<Item = (String, String)>) -> Self {
-        let mut found = Self::default();
+        let mut parsed = Self::default();
         // Sorted, so that the result does not depend on the order of the environment.
         for (name, value) in Properties::from_iter(environment) {
             if name == "CLUSTER_ID" {
-                found.settings.insert(CLUSTER_ID.to_owned(), value);
+                parsed.settings.insert(CLUSTER_ID.to_owned(), value);
             } else if let Some(key) = key_of(&name) {
                 let is_security = key.starts_with("ssl.") || key.starts_with("sasl.");
                 if !is_security && matches!(broker::find(&key), Err(ConfigError::Unknown { .. })) {
-                    found.unrecognized.push(name);
+                    parsed.unrecognized.push(name);
                 } else {
-                    found.settings.insert(key, value);
-                    found.recognized.push(name);
+                    parsed.settings.insert(key, value);
+                    parsed.recognized.push(name);
                 }
             }
         }
-        found
+        parsed
     }
 }
 
@@ -57,14 +57,14 @@ mod tests {
     fn compose_variables_are_settings_and_service_links_are_not() {
         let environment = "KAFKA_LOG_DIRS=/data\nKAFKA_CFG_NODE_ID=2\nCLUSTER_ID=abc\nKAFKA_SSL_KEY_PASSWORD=x\n\
                            KAFKA_HEAP_OPTS=-Xmx1G\nKAFKA_PORT=tcp://10.0.0.1:9092\nKAFKA_UI_SERVICE_HOST=h\nHOME=/";
-        let found = KafkaEnvironment::read(parse(environment).unwrap());
+        let parsed = KafkaEnvironment::read(parse(environment).unwrap());
         let settings = "log.dirs=/data\nnode.id=2\nklamm.cluster.id=abc\nssl.key.password=x";
-        assert_eq!(found.settings, parse(settings).unwrap());
+        assert_eq!(parsed.settings, parse(settings).unwrap());
         assert_eq!(
-            found.recognized,
+            parsed.recognized,
             ["KAFKA_CFG_NODE_ID", "KAFKA_LOG_DIRS", "KAFKA_SSL_KEY_PASSWORD"]
         );
-        assert_eq!(found.unrecognized, ["KAFKA_HEAP_OPTS"]);
+        assert_eq!(parsed.unrecognized, ["KAFKA_HEAP_OPTS"]);
     }
 
     #[test]

@@ -32,7 +32,6 @@ pub mod error;
 mod group;
 pub mod ignored;
 pub mod kafka_env;
-pub mod problems;
 pub mod properties;
 pub mod reference;
 pub mod rows;
@@ -41,12 +40,12 @@ pub mod setting;
 pub mod settings;
 pub mod sources;
 mod table;
+pub mod validation;
 pub mod value;
 
-pub use describe::{Described, Source, Synonym};
+pub use describe::{ConfigDescription, Source, Synonym};
 pub use error::ConfigError;
 pub use group::{MigrationPolicy, ShareOffsetReset};
-pub use problems::problems_of_broker;
 pub use rows::broker::BrokerConfig;
 pub use rows::client_metrics::{SubscriptionSettings, TelemetryConfig};
 pub use rows::group::GroupSettings;
@@ -56,6 +55,7 @@ pub use rows::topic::{TopicConfig, validate_topic_config};
 pub use security::{ListenerSecurity, Protocol};
 pub use setting::{Kind, Setting};
 pub use settings::{Scope, Settings, validate_broker_config};
+pub use validation::broker_config_errors;
 pub use value::{
     BucketUrl, CleanupPolicy, Compression, Durability, Listener, QuorumVoter, ReplicaSelector,
     Restore, ThrottledReplicas, TimestampType,

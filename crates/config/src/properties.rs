@@ -17,21 +17,21 @@ pub fn parse(text: &str) -> Result<Properties, ConfigError> {
     let mut properties = Properties::new();
     let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n");
     let mut lines = text.split(['\n', '\r']).enumerate();
-    while let Some((at, line)) = lines.next() {
+    while let Some((index, line)) = lines.next() {
         let line = line.trim_start();
         if line.is_empty() || line.starts_with(['#', '!']) {
             continue;
         }
-        let mut logical = line.to_owned();
-        while ends_in_continuation(&logical) {
-            logical.pop();
+        let mut logical_line = line.to_owned();
+        while ends_in_continuation(&logical_line) {
+            logical_line.pop();
             match lines.next() {
-                Some((_, next)) => logical.push_str(next.trim_start()),
+                Some((_, next)) => logical_line.push_str(next.trim_start()),
                 None => break,
             }
         }
-        let (key, value) = entry(&logical).map_err(|problem| ConfigError::Syntax {
-            place: format!("line {}", at + 1),
+        let (key, value) = parse_entry(&logical_line).map_err(|problem| ConfigError::Syntax {
+            location: format!("line {}", index + 1),
             problem,
         })?;
         properties.insert(key, value);
@@ -44,9 +44,9 @@ fn ends_in_continuation(line: &str) -> bool {
     line.bytes().rev().take_while(|&byte| byte == b'\\').count() % 2 == 1
 }
 
-fn entry(line: &str) -> Result<(String, String), String> {
+fn parse_entry(line: &str) -> Result<(String, String), String> {
     let mut chars = line.chars().peekable();
-    let key = text(&mut chars, |c| c == '=' || c == ':' || c.is_whitespace())?;
+    let key = read_until(&mut chars, |c| c == '=' || c == ':' || c.is_whitespace())?;
     if key.is_empty() {
         return Err("expected key=value, but the key is empty".to_owned());
     }
@@ -54,7 +54,7 @@ fn entry(line: &str) -> Result<(String, String), String> {
     if chars.next_if(|&c| c == '=' || c == ':').is_some() {
         skip_spaces(&mut chars);
     }
-    let value = text(&mut chars, |_| false)?;
+    let value = read_until(&mut chars, |_| false)?;
     Ok((key, value))
 }
 
@@ -63,9 +63,12 @@ fn skip_spaces(chars: &mut Peekable<Chars<'_>>) {
 }
 
 /// Reads up to a character that ends the text and is not escaped.
-fn text(chars: &mut Peekable<Chars<'_>>, ends: impl Fn(char) -> bool) -> Result<String, String> {
+fn read_until(
+    chars: &mut Peekable<Chars<'_>>,
+    is_terminator: impl Fn(char) -> bool,
+) -> Result<String, String> {
     let mut units = Vec::new();
-    while let Some(c) = chars.next_if(|&c| !ends(c)) {
+    while let Some(c) = chars.next_if(|&c| !is_terminator(c)) {
         if c != '\\' {
             units.extend(c.encode_utf16(&mut [0; 2]).iter());
             continue;
@@ -101,7 +104,7 @@ mod tests {
     use super::parse;
 
     #[test]
-    fn java_syntax_is_read() {
+    fn java_syntax_is_parsed() {
         let text = concat!(
             "# comment\n! comment\n\n   \n",
             "a=1\nb: 2\nc 3\n  d\t=\t4 \ne\n",
@@ -110,7 +113,7 @@ mod tests {
             "j = \\uD83D\\uDE00\n",
             "k = ends in two \\\\\nl = http://x:1=y\na = last\nm = \\",
         );
-        let found = parse(text).unwrap();
+        let parsed = parse(text).unwrap();
         let expected = [
             ("a", "last"),
             ("b", "2"),
@@ -124,11 +127,11 @@ mod tests {
             ("l", "http://x:1=y"),
             ("m", ""),
         ];
-        assert_eq!(found.iter().map(|(k, v)| (&**k, &**v)).collect::<Vec<_>>(), expected);
+        assert_eq!(parsed.iter().map(|(k, v)| (&**k, &**v)).collect::<Vec<_>>(), expected);
     }
 
     #[test]
-    fn what_is_no_entry_is_named_by_its_line() {
+    fn syntax_errors_include_the_line_number() {
         for (text, expected) in [
             ("a=1\n=2", "line 2: expected key=value, but the key is empty"),
             ("a = \\u00g0", "line 1: expected four hexadecimal digits after \\u"),

@@ -3,9 +3,9 @@
 use std::fmt::Write;
 
 use crate::rows::{broker, client_metrics, group, topic};
-use crate::setting::{Effect, Kind, Setting, Update, Valid};
+use crate::setting::{Effect, Kind, Setting, UpdateMode, Validator};
 
-const HEAD: &str = "\
+const PREAMBLE: &str = "\
 <!-- Generated from the tables in crates/config. `KLAMM_UPDATE=1 cargo test -p config` regenerates it. -->
 
 # Settings
@@ -33,20 +33,20 @@ A topic or group that does not set a key takes the value of its *broker-wide nam
 
 /// The reference of all settings, as Markdown.
 pub fn reference_markdown() -> String {
-    let mut out = HEAD.to_owned();
-    let acts = |row: &&Setting| row.effect == Effect::Acts;
-    section(&mut out, "Topic settings", topic::rows().filter(acts), false);
-    section(&mut out, "Group settings", group::rows().filter(acts), false);
+    let mut out = PREAMBLE.to_owned();
+    let is_effective = |row: &&Setting| row.effect == Effect::Effective;
+    section(&mut out, "Topic settings", topic::rows().filter(is_effective), false);
+    section(&mut out, "Group settings", group::rows().filter(is_effective), false);
     section(&mut out, "Client metrics subscription settings", client_metrics::rows(), false);
-    section(&mut out, "Broker settings", broker::rows().filter(acts), true);
+    section(&mut out, "Broker settings", broker::rows().filter(is_effective), true);
     out.push_str(
         "\n# Settings without effect\n\nKlamm accepts and reports these settings so that files \
          and tools made for Kafka work. The last column says why a setting has no effect, or that \
          only its default is accepted.\n",
     );
-    idle(&mut out, "Topic settings without effect", topic::rows());
-    idle(&mut out, "Broker settings without effect", broker::rows());
-    idle(&mut out, "Group settings without effect", group::rows());
+    ignored_section(&mut out, "Topic settings without effect", topic::rows());
+    ignored_section(&mut out, "Broker settings without effect", broker::rows());
+    ignored_section(&mut out, "Group settings without effect", group::rows());
     out
 }
 
@@ -60,19 +60,19 @@ fn section(
     for row in sorted(rows) {
         let _ = write!(out, "\n### `{}`\n\n{}\n\n", row.key, row.doc.trim());
         let _ = write!(out, "{}, default {}", type_name(row.kind), default(row));
-        if !matches!(row.valid, Valid::Any) {
+        if !matches!(row.valid, Validator::Any) {
             let _ = write!(out, "; {}", row.expected());
         }
         if !row.aliases.is_empty() {
             let names: Vec<_> = row.aliases.iter().map(|a| format!("`{}`", a.key)).collect();
-            let what = if with_update { "also" } else { "broker-wide" };
-            let _ = write!(out, "; {what}: {}", names.join(", "));
+            let label = if with_update { "also" } else { "broker-wide" };
+            let _ = write!(out, "; {label}: {}", names.join(", "));
         }
         if with_update {
             let update = match row.update {
-                Update::ReadOnly => "read at startup",
-                Update::PerBroker => "dynamic, per broker",
-                Update::ClusterWide => "dynamic, cluster-wide",
+                UpdateMode::ReadOnly => "read at startup",
+                UpdateMode::PerBroker => "dynamic, per broker",
+                UpdateMode::ClusterWide => "dynamic, cluster-wide",
             };
             let _ = write!(out, "; {update}");
         }
@@ -80,16 +80,17 @@ fn section(
     }
 }
 
-fn idle(out: &mut String, title: &str, rows: impl Iterator<Item = &'static Setting>) {
+fn ignored_section(out: &mut String, title: &str, rows: impl Iterator<Item = &'static Setting>) {
     let _ = write!(out, "\n## {title}\n\n| Key | Default | Meaning in Kafka | Reason |\n");
     out.push_str("| --- | --- | --- | --- |\n");
     for row in sorted(rows) {
-        let why = match row.effect {
-            Effect::Acts => continue,
-            Effect::Inert(why) => why.to_owned(),
-            Effect::Refused(why) => format!("default only: {why}"),
+        let reason = match row.effect {
+            Effect::Effective => continue,
+            Effect::Ignored(reason) => reason.to_owned(),
+            Effect::Refused(reason) => format!("default only: {reason}"),
         };
-        let _ = writeln!(out, "| `{}` | {} | {} | {why} |", row.key, default(row), row.doc.trim());
+        let _ =
+            writeln!(out, "| `{}` | {} | {} | {reason} |", row.key, default(row), row.doc.trim());
     }
 }
 

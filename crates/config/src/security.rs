@@ -41,7 +41,7 @@ pub struct ListenerSecurity {
     /// Whether it is in `klamm.super.listeners`.
     pub is_super: bool,
     /// Whether other nodes connect to it.
-    pub is_for_peers: bool,
+    pub is_inter_node: bool,
     /// Its settings.
     pub config: ListenerConfig,
 }
@@ -79,7 +79,7 @@ impl ListenerSecurity {
             .map(|it| it.2)
             .collect();
         if !missing.is_empty() {
-            return incomplete(format!(
+            return security_error(format!(
                 "listener {name} uses {} and needs {}",
                 protocol.name(),
                 missing.join(", ")
@@ -99,11 +99,13 @@ impl ListenerSecurity {
             ),
         ] {
             if file.is_some() && text.is_some() {
-                return incomplete(format!("listener {name} has both {names}; hint: remove one"));
+                return security_error(format!(
+                    "listener {name} has both {names}; hint: remove one"
+                ));
             }
         }
         if self.is_super && !self.authenticates() && !self.is_loopback {
-            return incomplete(format!(
+            return security_error(format!(
                 "listener {name} is in klamm.super.listeners and needs SASL or ssl.client.auth=required"
             ));
         }
@@ -127,7 +129,7 @@ impl Settings {
     /// The broker-wide security settings.
     pub fn security(&self) -> Result<SecurityConfig, ConfigError> {
         SecurityConfig::read(|row| {
-            self.fixed.get(row.key).map(|it| it.trim()).or(row.default).map(str::to_owned)
+            self.static_layer.get(row.key).map(|it| it.trim()).or(row.default).map(str::to_owned)
         })
     }
 
@@ -152,7 +154,7 @@ impl Settings {
                 is_loopback: host == "localhost"
                     || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback()),
                 is_super: list(&security.super_listeners).any(|it| it.eq_ignore_ascii_case(name)),
-                is_for_peers: broker.is_controllers(name)
+                is_inter_node: broker.is_controller_listener(name)
                     || broker.inter_broker_listener().name == *name,
                 config,
             })
@@ -172,12 +174,15 @@ impl Settings {
     }
 
     fn listener_setting(&self, listener: &str, key: &str) -> Option<&str> {
-        self.prefixed(listener, key).or_else(|| self.fixed.get(key).map(|it| it.trim()))
+        self.prefixed(listener, key).or_else(|| self.static_layer.get(key).map(|it| it.trim()))
     }
 
     fn prefixed(&self, scope: &str, key: &str) -> Option<&str> {
-        let wanted = format!("listener.name.{scope}.{key}");
-        self.fixed.iter().find(|(key, _)| same_name(key, &wanted)).map(|(_, value)| value.trim())
+        let prefixed_key = format!("listener.name.{scope}.{key}");
+        self.static_layer
+            .iter()
+            .find(|(key, _)| same_name(key, &prefixed_key))
+            .map(|(_, value)| value.trim())
     }
 
     fn protocol(&self, listener: &str) -> Protocol {
@@ -187,39 +192,43 @@ impl Settings {
     pub(crate) fn check_security(&self) -> Result<(), ConfigError> {
         let (broker, security, listeners) =
             (&self.broker, self.security()?, self.listener_security()?);
-        self.fixed
+        self.static_layer
             .iter()
             .try_for_each(|(key, value)| self.check_applies(key, value, &listeners))?;
-        let peers = self.protocol(&broker.inter_broker_listener().name);
+        let inter_broker_protocol = self.protocol(&broker.inter_broker_listener().name);
         let is_secured = listeners.iter().any(|it| it.protocol != Protocol::default());
         for listener in &listeners {
             listener.check()?;
             let name = &listener.name;
             if is_secured && broker.security_protocol(name).is_none() {
-                return incomplete(format!(
+                return security_error(format!(
                     "listener {name} needs an entry in listener.security.protocol.map"
                 ));
             }
-            if listener.is_for_peers && listener.protocol != peers && self.has_other_voters() {
-                return incomplete(format!(
+            if listener.is_inter_node
+                && listener.protocol != inter_broker_protocol
+                && self.has_other_voters()
+            {
+                return security_error(format!(
                     "controller listener {name} must use {}, like the inter-broker listener",
-                    peers.name()
+                    inter_broker_protocol.name()
                 ));
             }
         }
-        let wanted = &broker.security_inter_broker_protocol;
-        if wanted != "PLAINTEXT" && wanted != peers.name() {
-            let other = format!("the inter-broker listener, which uses {}", peers.name());
+        let configured = &broker.security_inter_broker_protocol;
+        if configured != "PLAINTEXT" && configured != inter_broker_protocol.name() {
+            let other =
+                format!("the inter-broker listener, which uses {}", inter_broker_protocol.name());
             return Err(conflict(
                 "security.inter.broker.protocol",
-                wanted,
+                configured,
                 other,
                 "set only inter.broker.listener.name",
             ));
         }
-        if let (Some(one), Some(other)) =
+        if let (Some(inter_broker), Some(other)) =
             (&security.inter_broker_mechanism, &security.controller_mechanism)
-            && one != other
+            && inter_broker != other
         {
             return Err(conflict(
                 "sasl.mechanism.controller.protocol",
@@ -228,8 +237,8 @@ impl Settings {
                 "use one mechanism",
             ));
         }
-        if security.migration_file.is_some() && peers.name() != "SSL" {
-            return incomplete(
+        if security.migration_file.is_some() && inter_broker_protocol.name() != "SSL" {
+            return security_error(
                 "klamm.ssl.migration.file needs an inter-broker listener that uses SSL".to_owned(),
             );
         }
@@ -245,9 +254,9 @@ impl Settings {
         }
         match ["super.users", "allow.everyone.if.no.acl.found"]
             .iter()
-            .find(|key| self.fixed.contains_key(**key))
+            .find(|key| self.static_layer.contains_key(**key))
         {
-            Some(key) if !security.has_authorizer() => incomplete(format!(
+            Some(key) if !security.has_authorizer() => security_error(format!(
                 "{key} needs authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer"
             )),
             _ => Ok(()),
@@ -282,7 +291,9 @@ impl Settings {
             list(&self.broker.controller_listener_names).filter(|name| is_named(name));
         named.extend(controllers.map(|name| self.protocol(name)));
         let protocols = match family {
-            _ if named.is_empty() => return incomplete(format!("{key} does not name a listener")),
+            _ if named.is_empty() => {
+                return security_error(format!("{key} does not name a listener"));
+            }
             "ssl" if key == "ssl.client.auth" && named.iter().all(|it| it.name() != "SSL") => {
                 "SSL (for SASL_SSL, add the prefix listener.name.NAME.)"
             }
@@ -290,7 +301,7 @@ impl Settings {
             "sasl" if !named.iter().any(|it| it.sasl) => "SASL_SSL or SASL_PLAINTEXT",
             _ => return Ok(()),
         };
-        incomplete(format!(
+        security_error(format!(
             "{key} needs a listener that uses {protocols}; hint: see listener.security.protocol.map"
         ))
     }
@@ -302,7 +313,7 @@ fn same_name(left: &str, right: &str) -> bool {
     left.bytes().map(fold).eq(right.bytes().map(fold))
 }
 
-fn incomplete(problem: String) -> Result<(), ConfigError> {
+fn security_error(problem: String) -> Result<(), ConfigError> {
     Err(ConfigError::Security(problem))
 }
 
@@ -315,7 +326,7 @@ mod tests {
     }
 
     #[test]
-    fn half_configured_security_names_what_is_missing() {
+    fn incomplete_security_config_reports_what_is_missing() {
         for (settings, expected) in [
             ("listeners=SSL://:1", "needs ssl.keystore.location"),
             (

@@ -38,7 +38,7 @@ impl Kind {
 
 /// Which values of its [`Kind`] a setting takes.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub enum Valid {
+pub enum Validator {
     /// All.
     Any,
     /// A number of at least this.
@@ -75,7 +75,7 @@ pub enum Valid {
 
 /// Who may change a setting of a broker while it runs (KIP-226).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Update {
+pub enum UpdateMode {
     /// Nobody: it is read at the start.
     ReadOnly,
     /// AlterConfigs on one broker, or on all.
@@ -88,9 +88,9 @@ pub enum Update {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Effect {
     /// It acts.
-    Acts,
+    Effective,
     /// It is accepted, stored and shown, and changes nothing. The text says why.
-    Inert(&'static str),
+    Ignored(&'static str),
     /// Its feature does not exist here, and to ignore it would do harm: only its default is accepted.
     /// The text says what to do.
     Refused(&'static str),
@@ -115,11 +115,11 @@ pub struct Setting {
     /// Its default; `None` is Kafka's null.
     pub default: Option<&'static str>,
     /// Its range.
-    pub valid: Valid,
+    pub valid: Validator,
     /// Other names of the same setting in the layers below, first one wins.
     pub aliases: &'static [Alias],
     /// Who may change it at run time. Topic and group settings are always dynamic.
-    pub update: Update,
+    pub update: UpdateMode,
     /// What it does.
     pub effect: Effect,
     /// One or two sentences, Markdown.
@@ -133,16 +133,16 @@ impl Setting {
             key,
             kind,
             default,
-            valid: Valid::Any,
+            valid: Validator::Any,
             aliases: &[],
-            update: Update::ReadOnly,
-            effect: Effect::Acts,
+            update: UpdateMode::ReadOnly,
+            effect: Effect::Effective,
             doc: "",
         }
     }
 
     /// The same row with a range.
-    pub const fn valid(mut self, valid: Valid) -> Self {
+    pub const fn valid(mut self, valid: Validator) -> Self {
         self.valid = valid;
         self
     }
@@ -155,25 +155,25 @@ impl Setting {
 
     /// The same row, changeable per broker.
     pub const fn per_broker(mut self) -> Self {
-        self.update = Update::PerBroker;
+        self.update = UpdateMode::PerBroker;
         self
     }
 
     /// The same row, changeable for all brokers.
     pub const fn cluster_wide(mut self) -> Self {
-        self.update = Update::ClusterWide;
+        self.update = UpdateMode::ClusterWide;
         self
     }
 
     /// The same row, accepted without effect.
-    pub const fn inert(mut self, why: &'static str) -> Self {
-        self.effect = Effect::Inert(why);
+    pub const fn ignored(mut self, reason: &'static str) -> Self {
+        self.effect = Effect::Ignored(reason);
         self
     }
 
     /// The same row, refused unless it holds its default.
-    pub const fn refused(mut self, why: &'static str) -> Self {
-        self.effect = Effect::Refused(why);
+    pub const fn refused(mut self, hint: &'static str) -> Self {
+        self.effect = Effect::Refused(hint);
         self
     }
 
@@ -190,22 +190,22 @@ impl Setting {
 
     /// Whether nobody may change it while the broker runs.
     pub fn is_read_only(&self) -> bool {
-        self.update == Update::ReadOnly
+        self.update == UpdateMode::ReadOnly
     }
 
     /// Checks `value` against kind, range and effect.
     pub fn check(&self, value: &str) -> Result<(), ConfigError> {
         let text = value.trim();
-        if !(self.has_kind(text) && self.in_range(text)) {
+        if !(self.has_valid_type(text) && self.in_range(text)) {
             return Err(self.invalid(value));
         }
         match self.effect {
             Effect::Refused(hint) if !self.is_default(text) => Err(ConfigError::Refused {
                 key: self.key.to_owned(),
-                value: self.shown(value),
+                value: self.redacted(value),
                 hint: hint.to_owned(),
             }),
-            Effect::Refused(_) | Effect::Acts | Effect::Inert(_) => Ok(()),
+            Effect::Refused(_) | Effect::Effective | Effect::Ignored(_) => Ok(()),
         }
     }
 
@@ -230,7 +230,7 @@ impl Setting {
     pub(crate) fn invalid(&self, value: &str) -> ConfigError {
         ConfigError::Invalid {
             key: self.key.to_owned(),
-            value: self.shown(value),
+            value: self.redacted(value),
             expected: self.expected(),
         }
     }
@@ -247,29 +247,33 @@ impl Setting {
             Kind::String | Kind::Class | Kind::Password => "a string",
         };
         match self.valid {
-            Valid::Any => kind.to_owned(),
-            Valid::NonEmpty => format!("{kind} that is not empty"),
-            Valid::Listeners => "a comma-separated list of NAME://host:port".to_owned(),
-            Valid::Voters => "a comma-separated list of id@host:port".to_owned(),
-            Valid::ThrottledReplicas => {
+            Validator::Any => kind.to_owned(),
+            Validator::NonEmpty => format!("{kind} that is not empty"),
+            Validator::Listeners => "a comma-separated list of NAME://host:port".to_owned(),
+            Validator::Voters => "a comma-separated list of id@host:port".to_owned(),
+            Validator::ThrottledReplicas => {
                 "a comma-separated list of partition:broker, or *".to_owned()
             }
-            Valid::Bucket => "s3://BUCKET/PREFIX or file:///FOLDER".to_owned(),
-            Valid::HttpAddress => "https://host:port or http://host:port".to_owned(),
-            Valid::AtLeast(least) => format!("{kind}, at least {least}"),
-            Valid::Between(least, most) => format!("{kind} from {least} to {most}"),
-            Valid::BetweenOr(least, most, or) => format!("{kind} from {least} to {most}, or {or}"),
-            Valid::Fraction(least, most) => format!("{kind} from {least} to {most}"),
-            Valid::OffsetReset => {
+            Validator::Bucket => "s3://BUCKET/PREFIX or file:///FOLDER".to_owned(),
+            Validator::HttpAddress => "https://host:port or http://host:port".to_owned(),
+            Validator::AtLeast(min) => format!("{kind}, at least {min}"),
+            Validator::Between(min, max) => format!("{kind} from {min} to {max}"),
+            Validator::BetweenOr(min, max, special) => {
+                format!("{kind} from {min} to {max}, or {special}")
+            }
+            Validator::Fraction(min, max) => format!("{kind} from {min} to {max}"),
+            Validator::OffsetReset => {
                 "latest, earliest, or a duration such as by_duration:PT1H".to_owned()
             }
-            Valid::TopicName => "a topic name that does not start with __".to_owned(),
-            Valid::OneOf(texts) | Valid::AnyCaseOf(texts) => format!("one of {}", texts.join(", ")),
-            Valid::ListOf(texts) => format!("a list of {}", texts.join(", ")),
+            Validator::TopicName => "a topic name that does not start with __".to_owned(),
+            Validator::OneOf(choices) | Validator::AnyCaseOf(choices) => {
+                format!("one of {}", choices.join(", "))
+            }
+            Validator::ListOf(choices) => format!("a list of {}", choices.join(", ")),
         }
     }
 
-    fn shown(&self, value: &str) -> String {
+    fn redacted(&self, value: &str) -> String {
         if self.is_sensitive() {
             return "[hidden]".to_owned();
         }
@@ -286,7 +290,7 @@ impl Setting {
         self.canonical(text) == self.default.unwrap_or_default()
     }
 
-    fn has_kind(&self, text: &str) -> bool {
+    fn has_valid_type(&self, text: &str) -> bool {
         match self.kind {
             Kind::Boolean => {
                 text.eq_ignore_ascii_case("true") || text.eq_ignore_ascii_case("false")
@@ -302,37 +306,38 @@ impl Setting {
     fn in_range(&self, text: &str) -> bool {
         let number = || text.parse::<i64>();
         match self.valid {
-            Valid::Any => true,
-            Valid::NonEmpty if self.kind == Kind::List => list(text).next().is_some(),
-            Valid::NonEmpty => !text.is_empty(),
-            Valid::Listeners => {
-                list(text).next().is_some() && list(text).all(|one| one.parse::<Listener>().is_ok())
+            Validator::Any => true,
+            Validator::NonEmpty if self.kind == Kind::List => list(text).next().is_some(),
+            Validator::NonEmpty => !text.is_empty(),
+            Validator::Listeners => {
+                list(text).next().is_some()
+                    && list(text).all(|entry| entry.parse::<Listener>().is_ok())
             }
-            Valid::Voters => <Vec<QuorumVoter>>::from_text(Some(text)).is_some(),
-            Valid::ThrottledReplicas => ThrottledReplicas::from_text(Some(text)).is_some(),
-            Valid::Bucket => text.parse::<BucketUrl>().is_ok(),
-            Valid::HttpAddress => {
+            Validator::Voters => <Vec<QuorumVoter>>::from_text(Some(text)).is_some(),
+            Validator::ThrottledReplicas => ThrottledReplicas::from_text(Some(text)).is_some(),
+            Validator::Bucket => text.parse::<BucketUrl>().is_ok(),
+            Validator::HttpAddress => {
                 let host = text.strip_prefix("https://").or_else(|| text.strip_prefix("http://"));
                 host.is_some_and(|host| !host.is_empty() && !host.starts_with(['/', ':']))
             }
-            Valid::AtLeast(least) => number().is_ok_and(|n| n >= least),
-            Valid::Between(least, most) => number().is_ok_and(|n| (least..=most).contains(&n)),
-            Valid::BetweenOr(least, most, or) => {
-                number().is_ok_and(|n| n == or || (least..=most).contains(&n))
+            Validator::AtLeast(min) => number().is_ok_and(|n| n >= min),
+            Validator::Between(min, max) => number().is_ok_and(|n| (min..=max).contains(&n)),
+            Validator::BetweenOr(min, max, special) => {
+                number().is_ok_and(|n| n == special || (min..=max).contains(&n))
             }
-            Valid::Fraction(least, most) => {
-                text.parse::<f64>().is_ok_and(|n| (least..=most).contains(&n))
+            Validator::Fraction(min, max) => {
+                text.parse::<f64>().is_ok_and(|n| (min..=max).contains(&n))
             }
-            Valid::OneOf(texts) => texts.contains(&text),
-            Valid::AnyCaseOf(texts) => texts.iter().any(|it| it.eq_ignore_ascii_case(text)),
-            Valid::OffsetReset => crate::ShareOffsetReset::from_text(Some(text)).is_some(),
-            Valid::TopicName => {
+            Validator::OneOf(choices) => choices.contains(&text),
+            Validator::AnyCaseOf(choices) => choices.iter().any(|it| it.eq_ignore_ascii_case(text)),
+            Validator::OffsetReset => crate::ShareOffsetReset::from_text(Some(text)).is_some(),
+            Validator::TopicName => {
                 text.len() <= 249
                     && !text.starts_with("__")
                     && !matches!(text, "." | "..")
                     && text.bytes().all(|it| it.is_ascii_alphanumeric() || b"._-".contains(&it))
             }
-            Valid::ListOf(texts) => list(text).all(|element| texts.contains(&element)),
+            Validator::ListOf(choices) => list(text).all(|element| choices.contains(&element)),
         }
     }
 }

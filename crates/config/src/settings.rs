@@ -3,8 +3,8 @@
 use crate::describe::Source;
 use crate::error::ConfigError;
 use crate::rows::{broker, topic};
-use crate::setting::{Alias, Setting, Update};
-use crate::value::field;
+use crate::setting::{Alias, Setting, UpdateMode};
+use crate::value::parse_field;
 use crate::{
     BrokerConfig, GroupCoordinatorConfig, GroupSettings, Properties, TelemetryConfig, TopicConfig,
 };
@@ -20,7 +20,7 @@ pub struct Settings {
     /// Dynamic, all brokers.
     cluster: Properties,
     /// File, environment and command line, merged.
-    pub(crate) fixed: Properties,
+    pub(crate) static_layer: Properties,
     /// What the broker reads.
     pub broker: BrokerConfig,
     /// What the group and share coordinators read.
@@ -42,13 +42,13 @@ pub enum Scope {
 
 /// One name under which a layer holds a value.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Found<'a> {
+pub(crate) struct LayerEntry<'a> {
     pub(crate) alias: Alias,
     pub(crate) text: &'a str,
     pub(crate) source: Source,
 }
 
-impl Found<'_> {
+impl LayerEntry<'_> {
     /// The value in the unit of the setting that was looked for.
     pub(crate) fn scaled(&self) -> String {
         match (self.alias.scale, self.text.trim().parse::<i64>()) {
@@ -62,11 +62,11 @@ impl Found<'_> {
 
 impl Settings {
     /// Checks and resolves the static layers ([`crate::sources`] merges them).
-    pub fn resolve(fixed: Properties) -> Result<Self, ConfigError> {
-        for (key, value) in &fixed {
+    pub fn resolve(static_layer: Properties) -> Result<Self, ConfigError> {
+        for (key, value) in &static_layer {
             broker::find(key)?.check(value)?;
         }
-        let settings = Self::layered(Properties::new(), Properties::new(), fixed)?;
+        let settings = Self::from_layers(Properties::new(), Properties::new(), static_layer)?;
         settings.check_security()?;
         Ok(settings)
     }
@@ -75,33 +75,34 @@ impl Settings {
     pub fn with_dynamic(&self, cluster: Properties, node: Properties) -> Result<Self, ConfigError> {
         validate_broker_config(&cluster, Scope::AllBrokers)?;
         validate_broker_config(&node, Scope::OneBroker)?;
-        Self::layered(node, cluster, self.fixed.clone())
+        Self::from_layers(node, cluster, self.static_layer.clone())
     }
 
     /// The same with what this build takes of the dynamic ones: a controller of a newer version may have taken more.
-    pub fn with_known_dynamic(
+    pub fn with_dynamic_lenient(
         &self,
         cluster: &Properties,
         node: &Properties,
     ) -> Result<Self, ConfigError> {
-        let known = |layer: &Properties, scope: Scope| {
-            taken(layer, |one| validate_broker_config(one, scope).is_ok())
+        let valid_entries = |layer: &Properties, scope: Scope| {
+            filter_valid(layer, |single| validate_broker_config(single, scope).is_ok())
         };
-        let (cluster, node) = (known(cluster, Scope::AllBrokers), known(node, Scope::OneBroker));
-        Self::layered(node, cluster, self.fixed.clone())
+        let (cluster, node) =
+            (valid_entries(cluster, Scope::AllBrokers), valid_entries(node, Scope::OneBroker));
+        Self::from_layers(node, cluster, self.static_layer.clone())
     }
 
-    fn layered(
+    fn from_layers(
         node: Properties,
         cluster: Properties,
-        fixed: Properties,
+        static_layer: Properties,
     ) -> Result<Self, ConfigError> {
-        let layers = Layers { node: &node, cluster: &cluster, fixed: &fixed };
+        let layers = Layers { node: &node, cluster: &cluster, static_layer: &static_layer };
         let mut broker = BrokerConfig::read(|row| layers.value(row))?;
         // Kafka's heartbeat interval is longer than our default session. Extending the session here would not help,
         // because the active controller's value applies.
         let session = broker.broker_session_timeout_ms;
-        if !fixed.contains_key("broker.session.timeout.ms")
+        if !static_layer.contains_key("broker.session.timeout.ms")
             && broker.broker_heartbeat_interval_ms > session / 2
         {
             broker.broker_heartbeat_interval_ms = session / HEARTBEATS_PER_SESSION;
@@ -111,7 +112,7 @@ impl Settings {
         let group_defaults = GroupSettings::read(|row| layers.inherited(row))?;
         group_defaults.check_heartbeats("group.")?;
         let telemetry = TelemetryConfig::read(|row| layers.value(row))?;
-        Ok(Self { node, cluster, fixed, broker, groups, telemetry, group_defaults })
+        Ok(Self { node, cluster, static_layer, broker, groups, telemetry, group_defaults })
     }
 
     /// What a topic with these overrides reads.
@@ -121,10 +122,10 @@ impl Settings {
 
     /// The same with those overrides that this build takes: a controller of a newer version may have taken more.
     /// Without the others a log would be kept no longer than by default, or not be compacted.
-    pub fn topic_as_known(&self, overrides: &Properties) -> TopicConfig {
+    pub fn topic_lenient(&self, overrides: &Properties) -> TopicConfig {
         self.topic(overrides).unwrap_or_else(|_| {
-            let known = taken(overrides, |one| self.topic(one).is_ok());
-            self.topic(&known).expect("each of them is taken, and none is read with another")
+            let valid = filter_valid(overrides, |single| self.topic(single).is_ok());
+            self.topic(&valid).expect("each of them is taken, and none is read with another")
         })
     }
 
@@ -132,10 +133,11 @@ impl Settings {
     /// controllers ask for it about each of thousands of partitions, and a lease is short.
     pub fn min_insync_replicas(&self, overrides: &Properties) -> i32 {
         let row = topic::find("min.insync.replicas").expect("it is one of the rows");
-        let own = overrides.get(row.key).map(|text| field(row, Some(text.as_str())));
-        own.and_then(Result::ok).unwrap_or_else(|| {
+        let override_value =
+            overrides.get(row.key).map(|text| parse_field(row, Some(text.as_str())));
+        override_value.and_then(Result::ok).unwrap_or_else(|| {
             let inherited = self.topic_value(row, &Properties::new());
-            field(row, inherited.as_deref()).expect("the layers below were checked")
+            parse_field(row, inherited.as_deref()).expect("the layers below were checked")
         })
     }
 
@@ -149,12 +151,12 @@ impl Settings {
 
     /// The value of one setting of a topic with these overrides, as text; `None` is null.
     pub fn topic_value(&self, row: &Setting, overrides: &Properties) -> Option<String> {
-        let own = overrides.get(row.key).map(|text| text.trim().to_owned());
-        own.or_else(|| self.layers().inherited(row))
+        let override_value = overrides.get(row.key).map(|text| text.trim().to_owned());
+        override_value.or_else(|| self.layers().inherited(row))
     }
 
     pub(crate) fn layers(&self) -> Layers<'_> {
-        Layers { node: &self.node, cluster: &self.cluster, fixed: &self.fixed }
+        Layers { node: &self.node, cluster: &self.cluster, static_layer: &self.static_layer }
     }
 
     pub(crate) fn cluster_layer(&self) -> &Properties {
@@ -167,58 +169,59 @@ impl Settings {
 pub(crate) struct Layers<'a> {
     node: &'a Properties,
     cluster: &'a Properties,
-    fixed: &'a Properties,
+    static_layer: &'a Properties,
 }
 
 impl<'a> Layers<'a> {
     /// The effective value of a broker setting.
     pub(crate) fn value(self, row: &Setting) -> Option<String> {
-        let found = self.broker_names(row).next().map(|found| found.scaled());
-        found.or_else(|| row.default.map(str::to_owned))
+        let resolved = self.broker_entries(row).next().map(|resolved| resolved.scaled());
+        resolved.or_else(|| row.default.map(str::to_owned))
     }
 
     /// The value of a topic or group setting that is not overridden.
     pub(crate) fn inherited(self, row: &Setting) -> Option<String> {
-        let found = self.aliases(row).next().map(|found| found.scaled());
-        found.or_else(|| row.default.map(str::to_owned))
+        let resolved = self.aliases(row).next().map(|resolved| resolved.scaled());
+        resolved.or_else(|| row.default.map(str::to_owned))
     }
 
     fn in_order(self) -> [(Source, &'a Properties); 3] {
         [
             (Source::DynamicBroker, self.node),
             (Source::DynamicDefaultBroker, self.cluster),
-            (Source::StaticBroker, self.fixed),
+            (Source::StaticBroker, self.static_layer),
         ]
     }
 
     /// Where a topic setting's broker-wide names stand, the one in force first.
-    pub(crate) fn aliases(self, row: &Setting) -> impl Iterator<Item = Found<'a>> {
+    pub(crate) fn aliases(self, row: &Setting) -> impl Iterator<Item = LayerEntry<'a>> {
         let aliases = row.aliases;
         self.in_order().into_iter().flat_map(move |(source, layer)| {
             aliases.iter().filter_map(move |alias| {
                 let text = layer.get(alias.key)?;
-                Some(Found { alias: *alias, text, source })
+                Some(LayerEntry { alias: *alias, text, source })
             })
         })
     }
 
     /// Where a broker setting stands, under its own name or another, the one in force first.
-    pub(crate) fn broker_names(self, row: &Setting) -> impl Iterator<Item = Found<'a>> {
-        let own = Alias { key: row.key, scale: 1 };
+    pub(crate) fn broker_entries(self, row: &Setting) -> impl Iterator<Item = LayerEntry<'a>> {
+        let primary = Alias { key: row.key, scale: 1 };
         let aliases = row.aliases;
         self.in_order().into_iter().flat_map(move |(source, layer)| {
-            std::iter::once(own).chain(aliases.iter().copied()).filter_map(move |alias| {
+            std::iter::once(primary).chain(aliases.iter().copied()).filter_map(move |alias| {
                 let text = layer.get(alias.key)?;
-                Some(Found { alias, text, source })
+                Some(LayerEntry { alias, text, source })
             })
         })
     }
 }
 
 /// The pairs that are taken by themselves.
-fn taken(all: &Properties, is_taken: impl Fn(&Properties) -> bool) -> Properties {
-    let alone = all.iter().map(|(key, value)| Properties::from([(key.clone(), value.clone())]));
-    alone.filter(is_taken).flatten().collect()
+fn filter_valid(config: &Properties, is_valid: impl Fn(&Properties) -> bool) -> Properties {
+    let singletons =
+        config.iter().map(|(key, value)| Properties::from([(key.clone(), value.clone())]));
+    singletons.filter(is_valid).flatten().collect()
 }
 
 /// Checks the keys and values of one dynamic broker layer.
@@ -226,10 +229,12 @@ pub fn validate_broker_config(config: &Properties, scope: Scope) -> Result<(), C
     for (key, value) in config {
         let row = broker::find(key)?;
         match (row.update, scope) {
-            (Update::ReadOnly, _) | (Update::PerBroker, Scope::AllBrokers) => {
+            (UpdateMode::ReadOnly, _) | (UpdateMode::PerBroker, Scope::AllBrokers) => {
                 return Err(ConfigError::ReadOnly { key: key.clone(), scope });
             }
-            (Update::PerBroker, Scope::OneBroker) | (Update::ClusterWide, _) => row.check(value)?,
+            (UpdateMode::PerBroker, Scope::OneBroker) | (UpdateMode::ClusterWide, _) => {
+                row.check(value)?
+            }
         }
     }
     Ok(())

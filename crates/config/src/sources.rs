@@ -15,10 +15,10 @@ use crate::{Properties, properties};
 
 const PREFIX: &str = "KLAMM_";
 /// Begins the name of a variable within a file's value.
-const VARIABLE: &str = "${env:";
+const ENV_REFERENCE_PREFIX: &str = "${env:";
 
 /// Variables with our prefix that are no settings: they belong to the command line and to the tests.
-const OTHERS: &[&str] = &[
+const NON_SETTING_VARIABLES: &[&str] = &[
     "KLAMM_BIN",
     "KLAMM_CACHE",
     "KLAMM_KUBE",
@@ -56,26 +56,26 @@ pub fn merge_with_kafka(
     );
     for argument in set {
         let (key, value) = argument.split_once('=').ok_or_else(|| ConfigError::Syntax {
-            place: "--set".to_owned(),
+            location: "--set".to_owned(),
             problem: format!("expected key=value, found {argument:?}"),
         })?;
         merged.insert(key.trim().to_owned(), value.to_owned());
     }
     for (key, value) in &mut merged {
-        let invalid = |problem| ConfigError::Syntax { place: key.clone(), problem };
-        if let Some(provider) = other_provider(value) {
+        let invalid = |problem| ConfigError::Syntax { location: key.clone(), problem };
+        if let Some(provider) = unsupported_provider(value) {
             return Err(invalid(format!(
                 "the config provider {provider:?} is not supported; hint: put the value in an \
                  environment variable, and write ${{env:NAME}}"
             )));
         }
-        *value = filled_in(value, &environment).map_err(invalid)?;
+        *value = expand_variables(value, &environment).map_err(invalid)?;
     }
     Ok(merged)
 }
 
 /// The provider of the first `${PROVIDER:...}` that does not name a variable.
-fn other_provider(value: &str) -> Option<&str> {
+fn unsupported_provider(value: &str) -> Option<&str> {
     value.split("${").skip(1).find_map(|rest| {
         let (provider, _) = rest.split_once('}')?.0.split_once(':')?;
         let is_name = provider.bytes().all(|it| it.is_ascii_alphanumeric() || b"._-".contains(&it));
@@ -84,33 +84,33 @@ fn other_provider(value: &str) -> Option<&str> {
 }
 
 /// The value with its variables replaced by what they hold.
-fn filled_in(value: &str, environment: &BTreeMap<String, String>) -> Result<String, String> {
-    let (mut filled, mut rest) = (String::with_capacity(value.len()), value);
-    while let Some((before, after)) = rest.split_once(VARIABLE) {
+fn expand_variables(value: &str, environment: &BTreeMap<String, String>) -> Result<String, String> {
+    let (mut expanded, mut rest) = (String::with_capacity(value.len()), value);
+    while let Some((before, after)) = rest.split_once(ENV_REFERENCE_PREFIX) {
         let (name, after) = after
             .split_once('}')
-            .ok_or_else(|| format!("expected a closing brace after {VARIABLE}"))?;
-        let held = environment
+            .ok_or_else(|| format!("expected a closing brace after {ENV_REFERENCE_PREFIX}"))?;
+        let replacement = environment
             .get(name)
             .ok_or_else(|| format!("the environment variable {name} is not set"))?;
-        filled.push_str(before);
-        filled.push_str(held);
+        expanded.push_str(before);
+        expanded.push_str(replacement);
         rest = after;
     }
-    filled.push_str(rest);
-    Ok(filled)
+    expanded.push_str(rest);
+    Ok(expanded)
 }
 
 /// The key that an environment variable sets.
 fn variable_key(name: &str) -> Option<String> {
     let rest = name.strip_prefix(PREFIX)?;
-    if OTHERS.contains(&name) || is_service_link(rest) {
+    if NON_SETTING_VARIABLES.contains(&name) || is_service_link(rest) {
         return None;
     }
     let key = rest.to_ascii_lowercase().replace('_', ".");
-    let ours = format!("klamm.{key}");
-    let is_ours = broker::find(&key).is_err() && broker::find(&ours).is_ok();
-    Some(if is_ours { ours } else { key })
+    let klamm_key = format!("klamm.{key}");
+    let is_klamm_key = broker::find(&key).is_err() && broker::find(&klamm_key).is_ok();
+    Some(if is_klamm_key { klamm_key } else { key })
 }
 
 /// Kubernetes describes a Service called `klamm` or `klamm-…` to every pod of its namespace in variables
@@ -118,16 +118,16 @@ fn variable_key(name: &str) -> Option<String> {
 pub(crate) fn is_service_link(rest: &str) -> bool {
     let words: Vec<&str> = rest.split('_').collect();
     let is_number = |word: &&str| word.bytes().all(|byte| byte.is_ascii_digit());
-    let port = |at: usize, word: &str| {
+    let port = |index: usize, word: &str| {
         word == "PORT"
-            && match &words[at + 1..] {
+            && match &words[index + 1..] {
                 [] => true,
                 [number, "TCP" | "UDP" | "SCTP", ..] => is_number(number),
                 _ => false,
             }
     };
     let service = |pair: &[&str]| matches!(pair, ["SERVICE", "HOST" | "PORT"]);
-    words.windows(2).any(service) || words.iter().enumerate().any(|(at, word)| port(at, word))
+    words.windows(2).any(service) || words.iter().enumerate().any(|(index, word)| port(index, word))
 }
 
 #[cfg(test)]
@@ -155,12 +155,15 @@ mod tests {
     }
 
     #[test]
-    fn a_value_of_a_file_may_name_variables() {
+    fn file_values_expand_environment_variables() {
         let environment = [("HOST_IP".to_owned(), "10.0.0.7".to_owned())];
         let merged = |file| merge(file, environment.clone(), &[]);
-        let found =
+        let result =
             merged("advertised.listeners=A://a:1,B://${env:HOST_IP}:2,C://${env:HOST_IP}:3");
-        assert_eq!(found.unwrap()["advertised.listeners"], "A://a:1,B://10.0.0.7:2,C://10.0.0.7:3");
+        assert_eq!(
+            result.unwrap()["advertised.listeners"],
+            "A://a:1,B://10.0.0.7:2,C://10.0.0.7:3"
+        );
         for (file, expected) in [
             ("broker.rack=${env:ZONE}", "broker.rack: the environment variable ZONE is not set"),
             ("broker.rack=a${env:HOST_IP", "broker.rack: expected a closing brace after ${env:"),
@@ -170,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reference_to_another_provider_is_refused_in_every_layer() {
+    fn other_config_providers_are_rejected_in_every_layer() {
         let value = r#"user_admin="${file:/etc/secrets:admin}";"#;
         let setting = format!("sasl.jaas.config={value}");
         let variable = |name: &str| [(name.to_owned(), value.to_owned())];

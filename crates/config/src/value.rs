@@ -78,9 +78,9 @@ impl ReplicaSelector {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Restore {
     /// Nothing: it begins empty.
-    Nothing,
+    Disabled,
     /// It goes on with it, in the place of the other one.
-    Whole,
+    Full,
     /// It shows it, and leaves the bucket to the other one.
     ReadOnly,
 }
@@ -96,7 +96,7 @@ pub enum ThrottledReplicas {
     /// All of the topic's.
     All,
     /// These: partition and broker.
-    These(BTreeSet<(i32, i32)>),
+    List(BTreeSet<(i32, i32)>),
 }
 
 impl ThrottledReplicas {
@@ -104,7 +104,7 @@ impl ThrottledReplicas {
     pub fn contains(&self, partition: i32, broker: i32) -> bool {
         match self {
             Self::All => true,
-            Self::These(replicas) => replicas.contains(&(partition, broker)),
+            Self::List(replicas) => replicas.contains(&(partition, broker)),
         }
     }
 }
@@ -152,7 +152,7 @@ pub enum BucketUrl {
         prefix: String,
     },
     /// A folder, which all brokers see.
-    Folder(String),
+    Dir(String),
 }
 
 impl fmt::Display for BucketUrl {
@@ -160,7 +160,7 @@ impl fmt::Display for BucketUrl {
         match self {
             Self::S3 { name, prefix } if prefix.is_empty() => write!(f, "s3://{name}"),
             Self::S3 { name, prefix } => write!(f, "s3://{name}/{prefix}"),
-            Self::Folder(folder) => write!(f, "file://{folder}"),
+            Self::Dir(dir) => write!(f, "file://{dir}"),
         }
     }
 }
@@ -171,7 +171,10 @@ pub fn list(text: &str) -> impl Iterator<Item = &str> {
 }
 
 /// Reads one field.
-pub(crate) fn field<T: FromText>(row: &Setting, text: Option<&str>) -> Result<T, ConfigError> {
+pub(crate) fn parse_field<T: FromText>(
+    row: &Setting,
+    text: Option<&str>,
+) -> Result<T, ConfigError> {
     if let Some(text) = text {
         row.check(text)?;
     }
@@ -255,9 +258,9 @@ impl FromText for ReplicaSelector {
 
 impl FromText for Restore {
     fn from_text(text: Option<&str>) -> Option<Self> {
-        let all = [Self::Nothing, Self::Whole, Self::ReadOnly];
-        let at = Self::NAMES.iter().position(|name| Some(*name) == text)?;
-        Some(all[at])
+        let all = [Self::Disabled, Self::Full, Self::ReadOnly];
+        let index = Self::NAMES.iter().position(|name| Some(*name) == text)?;
+        Some(all[index])
     }
 }
 
@@ -272,7 +275,7 @@ impl FromText for ThrottledReplicas {
             let (partition, broker) = text.split_once(':')?;
             Some((number(partition)?, number(broker)?))
         };
-        list(text).map(replica).collect::<Option<_>>().map(Self::These)
+        list(text).map(replica).collect::<Option<_>>().map(Self::List)
     }
 }
 
@@ -328,8 +331,8 @@ impl FromText for Option<Durability> {
 impl FromText for Vec<QuorumVoter> {
     fn from_text(text: Option<&str>) -> Option<Self> {
         let mut voters = Self::new();
-        for one in list(text?) {
-            let (id, address) = one.split_once('@')?;
+        for entry in list(text?) {
+            let (id, address) = entry.split_once('@')?;
             let (host, port) = address.rsplit_once(':')?;
             let host = host.strip_prefix('[').map_or(Some(host), |host| host.strip_suffix(']'))?;
             let id = id.parse().ok().filter(|id| *id >= 0)?;
@@ -375,10 +378,10 @@ impl std::str::FromStr for BucketUrl {
 
     /// Reads what [`BucketUrl`] says. The error says what is wrong.
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        if let Some(folder) = text.strip_prefix("file://") {
-            return match folder.starts_with('/') {
-                true => Ok(Self::Folder(folder.to_owned())),
-                false => Err(format!("{folder:?} is not an absolute path: file:///FOLDER")),
+        if let Some(dir) = text.strip_prefix("file://") {
+            return match dir.starts_with('/') {
+                true => Ok(Self::Dir(dir.to_owned())),
+                false => Err(format!("{dir:?} is not an absolute path: file:///FOLDER")),
             };
         }
         let path = text.strip_prefix("s3://").ok_or("the URL must start with s3:// or file://")?;
@@ -387,9 +390,9 @@ impl std::str::FromStr for BucketUrl {
         if name.contains(['@', ':']) {
             return Err("the bucket URL must not contain credentials".to_owned());
         }
-        let is_sound = |part: &str| !part.is_empty() && !part.contains(char::is_whitespace);
+        let is_valid = |part: &str| !part.is_empty() && !part.contains(char::is_whitespace);
         let prefix = prefix.trim_matches('/');
-        if !is_sound(name) || !(prefix.is_empty() || prefix.split('/').all(is_sound)) {
+        if !is_valid(name) || !(prefix.is_empty() || prefix.split('/').all(is_valid)) {
             return Err(format!("{path:?} is not BUCKET/PREFIX"));
         }
         Ok(Self::S3 { name: name.to_owned(), prefix: prefix.to_owned() })
@@ -398,7 +401,7 @@ impl std::str::FromStr for BucketUrl {
 
 impl FromText for Vec<Listener> {
     fn from_text(text: Option<&str>) -> Option<Self> {
-        list(text?).map(|one| one.parse().ok()).collect()
+        list(text?).map(|entry| entry.parse().ok()).collect()
     }
 }
 
@@ -416,11 +419,11 @@ mod tests {
     use super::BucketUrl;
 
     #[test]
-    fn an_address_with_keys_in_it_is_refused_and_not_told() {
-        for keys in ["AKEY:hunter2", "AKEY:hun/ter2", "hunter2"] {
-            let error = format!("s3://{keys}@orders/x").parse::<BucketUrl>().unwrap_err();
+    fn url_with_credentials_is_rejected_and_redacted() {
+        for credentials in ["AKEY:hunter2", "AKEY:hun/ter2", "hunter2"] {
+            let error = format!("s3://{credentials}@orders/x").parse::<BucketUrl>().unwrap_err();
             assert!(!error.contains("ter2"), "{error}");
-            let address = format!("s3://{keys}@orders/x");
+            let address = format!("s3://{credentials}@orders/x");
             let settings = [("klamm.tier.bucket".to_owned(), address)].into();
             let error = crate::Settings::resolve(settings).unwrap_err().to_string();
             assert!(error.contains("@orders/x") && !error.contains("ter2"), "{error}");

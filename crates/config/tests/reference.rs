@@ -8,14 +8,17 @@
 use std::path::Path;
 
 #[test]
-fn the_reference_of_settings_is_fresh() {
+fn settings_reference_is_up_to_date() {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/settings.md");
-    let made = config::reference::reference_markdown();
+    let generated = config::reference::reference_markdown();
     if std::env::var_os("KLAMM_UPDATE").is_some() {
         std::fs::create_dir_all(path.parent().expect("the path has a folder"))
             .expect("docs can be written");
-        std::fs::write(&path, &made).expect("docs can be written");
+        std::fs::write(&path, &generated).expect("docs can be written");
     }
-    let found = std::fs::read_to_string(&path).unwrap_or_default();
-    assert!(found == made, "stale; hint: KLAMM_UPDATE=1 cargo test -p config --test reference");
+    let committed = std::fs::read_to_string(&path).unwrap_or_default();
+    assert!(
+        committed == generated,
+        "stale; hint: KLAMM_UPDATE=1 cargo test -p config --test reference"
+    );
 }

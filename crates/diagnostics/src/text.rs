@@ -27,7 +27,7 @@ pub fn bytes(count: i64) -> String {
 }
 
 /// `1 partition`, `2 partitions`.
-pub fn counted(count: usize, noun: &str) -> String {
+pub fn pluralize(count: usize, noun: &str) -> String {
     if count == 1 { format!("1 {noun}") } else { format!("{count} {noun}s") }
 }
 

@@ -11,6 +11,8 @@
 //! What is absent: this crate knows no clock, no disk, no socket, no dice and no task. Time arrives as
 //! [`Now`], chance as a number, bytes as slices. That is what lets a whole cluster run from a seed.
 
+pub mod broker_sessions;
+pub mod fetch_session;
 pub mod group;
 pub mod ids;
 pub mod log;
@@ -18,8 +20,6 @@ pub mod metadata;
 pub mod now;
 pub mod replication;
 pub mod security;
-pub mod session;
-pub mod sessions;
 pub mod share;
 pub mod telemetry;
 pub mod tier;

@@ -14,7 +14,7 @@ pub struct Now {
 
 impl Now {
     /// The monotonic instant `after` from now.
-    pub fn after(self, after: Duration) -> Duration {
-        self.tick.saturating_add(after)
+    pub fn after(self, delay: Duration) -> Duration {
+        self.tick.saturating_add(delay)
     }
 }

@@ -6,16 +6,19 @@ use model::{DEEP_SCENARIOS, SCENARIOS, search};
 
 fn main() {
     let names: Vec<String> = std::env::args().skip(1).collect();
-    let known = || SCENARIOS.iter().chain(DEEP_SCENARIOS);
+    let all_scenarios = || SCENARIOS.iter().chain(DEEP_SCENARIOS);
     for name in &names {
-        assert!(known().any(|it| it.name == name), "{name}: not in crates/model/src/scenario.rs");
+        assert!(
+            all_scenarios().any(|it| it.name == name),
+            "{name}: not in crates/model/src/scenario.rs"
+        );
     }
     let all_deep = DEEP_SCENARIOS.iter().filter(|_| names.is_empty());
-    let named = known().filter(|it| names.iter().any(|name| name == it.name));
-    for scenario in all_deep.chain(named) {
+    let selected = all_scenarios().filter(|it| names.iter().any(|name| name == it.name));
+    for scenario in all_deep.chain(selected) {
         match search(scenario) {
-            Ok(seen) => println!("{}: {seen:?}", scenario.name),
-            Err(broken) => panic!("{}: {broken:#?}", scenario.name),
+            Ok(stats) => println!("{}: {stats:?}", scenario.name),
+            Err(violation) => panic!("{}: {violation:#?}", scenario.name),
         }
     }
 }

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use engine::log::{Epochs, LogState};
 use engine::metadata::Partition;
-use engine::replication::follower::{Answer, Follow, Step};
-use engine::replication::leader::{Fetched, Progress, Proposal};
+use engine::replication::follower::{FollowerAction, FollowerState, PartitionResponse};
+use engine::replication::leader::{FollowerFetch, IsrProposal, LeaderState};
 use engine::replication::replica::{Event, Facts, Replica, State, Truncation, TruncationKind};
 use engine::{BrokerId, LeaderEpoch, Now, Offset};
 use wire::ErrorCode;
@@ -20,9 +20,9 @@ use crate::scenario::Durability;
 /// `min.insync.replicas`.
 pub(crate) const MIN_ISR: usize = 2;
 /// `replica.lag.time.max.ms`. The model's clock moves by hours, so one tick is too long a silence.
-const LAG_MAX: Duration = Duration::from_secs(30);
+const MAX_LAG: Duration = Duration::from_secs(30);
 /// The leader's pause after a refusal, which the model does not wait for.
-const PAUSE: Duration = Duration::from_millis(250);
+const PROPOSAL_BACKOFF: Duration = Duration::from_millis(250);
 
 /// A record: the epoch of its leader, and a value that no other has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -42,10 +42,10 @@ pub(crate) struct Disk {
     /// Up to here the log is known to be flushed; what is behind it may be, or not.
     pub(crate) flushed: usize,
     /// The broker epoch under which the log is whole; -1 after the machine has crashed (`proof.rs`).
-    pub(crate) whole_under: i64,
+    pub(crate) previous_broker_epoch: i64,
     /// Whether the last process has closed the log: then a crash of the machine takes nothing.
     pub(crate) is_closed: bool,
-    pub(crate) watermark: Offset,
+    pub(crate) high_watermark: Offset,
 }
 
 impl Disk {
@@ -63,26 +63,26 @@ impl Disk {
     }
 
     /// How many records may be left after a power loss.
-    pub(crate) fn kept(&self) -> RangeInclusive<usize> {
-        let least = if self.is_closed { self.log.len() } else { self.flushed };
-        least..=self.log.len()
+    pub(crate) fn surviving_lengths(&self) -> RangeInclusive<usize> {
+        let min = if self.is_closed { self.log.len() } else { self.flushed };
+        min..=self.log.len()
     }
 
     pub(crate) fn flush(&mut self) {
         self.flushed = self.log.len();
     }
 
-    pub(crate) fn cut(&mut self, to: usize) {
+    pub(crate) fn truncate(&mut self, to: usize) {
         self.log.truncate(to);
         let end = self.end();
         self.epochs.truncate_end(end);
         self.flushed = self.flushed.min(to);
-        self.watermark = self.watermark.min(end);
+        self.high_watermark = self.high_watermark.min(end);
     }
 
     /// The epoch that a Fetch names: that of the last record.
     fn last_epoch(&self, mutant: Option<Mutant>) -> Option<LeaderEpoch> {
-        if mutant == Some(Mutant::NamesEmptyEpochs) {
+        if mutant == Some(Mutant::FetchesWithEmptyEpoch) {
             return self.epochs.latest().map(|latest| latest.epoch);
         }
         self.epochs.epoch_of(self.end() - 1)
@@ -91,8 +91,8 @@ impl Disk {
 
 /// The metadata as far as a broker has followed them, without what does not concern it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct Known {
-    pub(crate) place: Arc<Partition>,
+pub(crate) struct MetadataView {
+    pub(crate) partition: Arc<Partition>,
     /// The registration that they have of this broker.
     pub(crate) epoch: i64,
     pub(crate) is_fenced: bool,
@@ -113,15 +113,15 @@ pub(crate) struct Process {
     /// Its registration.
     pub(crate) epoch: i64,
     /// The place that gives it its role; none before the metadata know its registration.
-    pub(crate) place: Option<Arc<Partition>>,
+    pub(crate) partition: Option<Arc<Partition>>,
     /// `None` while it has no assignment that includes it.
     replica: Option<Replica>,
     /// The job that is running on its log.
     pub(crate) job: Option<LogJob>,
     /// The records whose producers wait, with `acks=all`.
-    waiting: Vec<Offset>,
+    pending_acks: Vec<Offset>,
     /// The leader's watermark, as it told last.
-    told: Offset,
+    leader_high_watermark: Offset,
     pub(crate) is_stopping: bool,
 }
 
@@ -131,10 +131,10 @@ pub(crate) struct Node {
     pub(crate) id: BrokerId,
     pub(crate) disk: Disk,
     /// The metadata that it has followed. What its predecessor followed is worth nothing to a process.
-    pub(crate) known: Option<Known>,
+    pub(crate) metadata: Option<MetadataView>,
     pub(crate) process: Option<Process>,
     /// Whether its log may lack records and the controller does not know yet.
-    pub(crate) is_suspect: bool,
+    pub(crate) may_have_lost_records: bool,
 }
 
 /// A follower asks for what comes next.
@@ -150,40 +150,45 @@ pub(crate) struct Fetch {
 
 /// The answer, with at most one record.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Fetchable {
-    answer: Answer,
+pub(crate) struct FetchResponse {
+    response: PartitionResponse,
     entry: Option<Entry>,
-    pub(crate) watermark: Offset,
+    pub(crate) high_watermark: Offset,
 }
 
 impl Node {
     /// A broker that runs, with an empty log.
-    pub(crate) fn new(id: BrokerId, known: Known) -> Self {
-        let mut node =
-            Self { id, disk: Disk::default(), known: None, process: None, is_suspect: false };
-        node.start(known.epoch);
-        node.follow(known, None);
+    pub(crate) fn new(id: BrokerId, metadata: MetadataView) -> Self {
+        let mut node = Self {
+            id,
+            disk: Disk::default(),
+            metadata: None,
+            process: None,
+            may_have_lost_records: false,
+        };
+        node.start(metadata.epoch);
+        node.apply_metadata(metadata, None);
         node
     }
 
     /// A process starts, has flushed what it found (`broker/src/replica_manager/logs.rs`), and has registered.
     pub(crate) fn start(&mut self, epoch: i64) {
         self.disk.flush();
-        self.disk.whole_under = epoch;
+        self.disk.previous_broker_epoch = epoch;
         self.disk.is_closed = false;
         self.process = Some(Process {
             epoch,
-            place: None,
+            partition: None,
             replica: None,
             job: None,
-            waiting: Vec::new(),
-            told: 0,
+            pending_acks: Vec::new(),
+            leader_high_watermark: 0,
             is_stopping: false,
         });
     }
 
     /// What it knows of its followers, if it believes that it leads.
-    pub(crate) fn leads(&self) -> Option<&Progress> {
+    pub(crate) fn leader_state(&self) -> Option<&LeaderState> {
         self.replica()?.progress()
     }
 
@@ -193,15 +198,20 @@ impl Node {
 
     /// Runs the replica state machine, and executes its effects.
     fn step(&mut self, event: Event, mutant: Option<Mutant>) {
-        let Some(Process { replica: Some(replica), place: Some(assignment), job, waiting, .. }) =
-            &mut self.process
+        let Some(Process {
+            replica: Some(replica),
+            partition: Some(assignment),
+            job,
+            pending_acks,
+            ..
+        }) = &mut self.process
         else {
             return;
         };
         let facts = Facts {
             assignment,
             end: self.disk.end(),
-            high_watermark: self.disk.watermark,
+            high_watermark: self.disk.high_watermark,
             is_writing: matches!(job, Some(LogJob::Write(_)))
                 && mutant != Some(Mutant::IgnoresRunningWrite),
             has_failed: false,
@@ -209,13 +219,16 @@ impl Node {
         };
         let effects = replica.step(event, &facts);
         if effects.discard_appends {
-            waiting.clear();
+            pending_acks.clear();
         }
         if effects.begin_epoch {
             self.disk.epochs.assign(assignment.leader_epoch, facts.end);
         }
-        if effects.role_changed && !effects.begin_epoch && mutant == Some(Mutant::CutsToWatermark) {
-            self.disk.cut(index(self.disk.watermark));
+        if effects.role_changed
+            && !effects.begin_epoch
+            && mutant == Some(Mutant::TruncatesToHighWatermark)
+        {
+            self.disk.truncate(index(self.disk.high_watermark));
         }
     }
 
@@ -242,13 +255,15 @@ impl Node {
                 self.disk.append(entry);
                 // A new leader's high watermark says nothing about a record from the previous one.
                 if process.replica.as_mut().is_some_and(|replica| replica.fetching().is_some()) {
-                    self.disk.watermark =
-                        self.disk.watermark.max(process.told.min(self.disk.end()));
+                    self.disk.high_watermark = self
+                        .disk
+                        .high_watermark
+                        .max(process.leader_high_watermark.min(self.disk.end()));
                 }
                 self.step(Event::WriteFinished, mutant);
             }
             (Some(LogJob::Truncate(to)), _) => {
-                self.disk.cut(index(to));
+                self.disk.truncate(index(to));
                 self.step(Event::Truncated, mutant);
             }
             (None, Some(plan)) => {
@@ -261,137 +276,145 @@ impl Node {
 
     /// The process is gone, and with it what nobody has written down: the checkpoint of the watermark may be
     /// as old as it likes.
-    pub(crate) fn die(&mut self, mutant: Option<Mutant>) {
+    pub(crate) fn kill(&mut self, mutant: Option<Mutant>) {
         self.process = None;
-        self.disk.watermark = 0;
-        if mutant != Some(Mutant::TrustsOldMetadata) {
-            self.known = None;
+        self.disk.high_watermark = 0;
+        if mutant != Some(Mutant::TrustsStaleMetadata) {
+            self.metadata = None;
         }
     }
 
     /// In which epoch it believes that it leads.
-    pub(crate) fn leads_in(&self) -> Option<LeaderEpoch> {
-        self.leads()?;
-        Some(self.process.as_ref()?.place.as_ref()?.leader_epoch)
+    pub(crate) fn leader_epoch(&self) -> Option<LeaderEpoch> {
+        self.leader_state()?;
+        Some(self.process.as_ref()?.partition.as_ref()?.leader_epoch)
     }
 
     /// The process stops in order.
     pub(crate) fn close(&mut self, mutant: Option<Mutant>) {
-        let watermark = self.disk.watermark;
+        let high_watermark = self.disk.high_watermark;
         self.disk.flush();
         self.disk.is_closed = true;
-        self.die(mutant);
-        self.disk.watermark = watermark;
+        self.kill(mutant);
+        self.disk.high_watermark = high_watermark;
     }
 
     /// The machine loses power, with this many records on its disk.
-    pub(crate) fn lose_power(&mut self, kept: usize, mutant: Option<Mutant>) {
+    pub(crate) fn lose_power(&mut self, surviving: usize, mutant: Option<Mutant>) {
         if !self.disk.is_closed {
-            self.is_suspect = true;
-            self.disk.cut(kept);
-            if mutant != Some(Mutant::ForgetsTheBoot) {
-                self.disk.whole_under = -1;
+            self.may_have_lost_records = true;
+            self.disk.truncate(surviving);
+            if mutant != Some(Mutant::IgnoresBootId) {
+                self.disk.previous_broker_epoch = -1;
             }
         }
-        self.die(mutant);
+        self.kill(mutant);
     }
 
     /// The disk is replaced by an empty one.
     pub(crate) fn lose_disk(&mut self, mutant: Option<Mutant>) {
-        self.is_suspect = true;
-        self.disk = Disk { directory: self.disk.directory + 1, whole_under: -1, ..Disk::default() };
-        self.die(mutant);
+        self.may_have_lost_records = true;
+        self.disk = Disk {
+            directory: self.disk.directory + 1,
+            previous_broker_epoch: -1,
+            ..Disk::default()
+        };
+        self.kill(mutant);
     }
 
     /// Whether it leads, and consumers are told its watermark.
-    pub(crate) fn knows_watermark(&self) -> bool {
-        self.leads().is_some_and(Progress::knows_watermark)
+    pub(crate) fn knows_high_watermark(&self) -> bool {
+        self.leader_state().is_some_and(LeaderState::is_high_watermark_known)
     }
 
     /// Whether a producer waits for its acknowledgement.
-    pub(crate) fn is_waited_for(&self) -> bool {
-        self.process.as_ref().is_some_and(|process| !process.waiting.is_empty())
+    pub(crate) fn has_pending_acks(&self) -> bool {
+        self.process.as_ref().is_some_and(|process| !process.pending_acks.is_empty())
     }
 
     /// The metadata are another: takes the role that they give. Metadata from before its registration give
     /// none: they speak of the process before, which may have had a longer log.
-    pub(crate) fn follow(&mut self, known: Known, mutant: Option<Mutant>) {
+    pub(crate) fn apply_metadata(&mut self, metadata: MetadataView, mutant: Option<Mutant>) {
         let Some(process) = &mut self.process else { return };
-        let is_own = known.epoch == process.epoch || mutant == Some(Mutant::TrustsOldMetadata);
-        let mut place = is_own.then(|| Arc::clone(&known.place));
-        if !known.place.replicas.contains(&self.id) {
+        let is_current =
+            metadata.epoch == process.epoch || mutant == Some(Mutant::TrustsStaleMetadata);
+        let mut partition = is_current.then(|| Arc::clone(&metadata.partition));
+        if !metadata.partition.replicas.contains(&self.id) {
             // Its folder is deleted.
-            self.disk.cut(0);
+            self.disk.truncate(0);
         }
-        self.known = Some(known);
-        if let Some(place) = &mut place
-            && matches!(mutant, Some(Mutant::CommitsBelowMin | Mutant::KeepsEligible))
+        self.metadata = Some(metadata);
+        if let Some(partition) = &mut partition
+            && matches!(mutant, Some(Mutant::CommitsBelowMinIsr | Mutant::KeepsStaleElr))
         {
-            Arc::make_mut(place).elr.clear();
+            Arc::make_mut(partition).elr.clear();
         }
-        if place.as_ref().is_some_and(|place| place.replicas.contains(&self.id)) {
+        if partition.as_ref().is_some_and(|partition| partition.replicas.contains(&self.id)) {
             process.replica.get_or_insert_with(|| Replica::new(self.id));
         } else {
             (process.replica, process.job) = (None, None);
-            process.waiting.clear();
+            process.pending_acks.clear();
         }
-        process.place = place;
+        process.partition = partition;
         self.step(Event::Assigned, mutant);
     }
 
     /// Takes a record of a producer with `acks=all`, if it leads and enough are in sync; says whether it did.
     pub(crate) fn produce(&mut self, value: u8, mutant: Option<Mutant>) -> bool {
-        let is_leader = self.leads().is_some();
-        let Some(Process { place: Some(place), waiting, .. }) =
+        let is_leader = self.leader_state().is_some();
+        let Some(Process { partition: Some(partition), pending_acks, .. }) =
             self.process.as_mut().filter(|_| is_leader)
         else {
             return false;
         };
-        if place.isr.len() < MIN_ISR && mutant != Some(Mutant::CommitsBelowMin) {
+        if partition.isr.len() < MIN_ISR && mutant != Some(Mutant::CommitsBelowMinIsr) {
             return false;
         }
-        waiting.push(self.disk.end());
-        self.disk.append(Entry { epoch: place.leader_epoch, value });
+        pending_acks.push(self.disk.end());
+        self.disk.append(Entry { epoch: partition.leader_epoch, value });
         true
     }
 
     /// Moves the watermark of a leader; the records that are acknowledged now.
-    pub(crate) fn advance(
+    pub(crate) fn advance_high_watermark(
         &mut self,
         durability: Durability,
         mutant: Option<Mutant>,
     ) -> Vec<Offset> {
-        let vouched = match durability {
+        let durable_end = match durability {
             Durability::Replicated => self.disk.end(),
             Durability::Fsync => Offset::try_from(self.disk.flushed).expect("a few records"),
         };
-        let Some(Process { replica: Some(replica), place: Some(place), waiting, .. }) =
-            &mut self.process
+        let Some(Process {
+            replica: Some(replica), partition: Some(partition), pending_acks, ..
+        }) = &mut self.process
         else {
             return Vec::new();
         };
-        let Some(progress) = replica.progress_mut() else { return Vec::new() };
-        let min_isr = if mutant == Some(Mutant::CommitsBelowMin) { 1 } else { MIN_ISR };
-        let mut watermark = progress.high_watermark(vouched, place.enough(min_isr));
-        if mutant == Some(Mutant::ForgetsTheProposed) {
-            let have = progress.holders().map(|holder| holder.end).chain([vouched]);
-            let all_have_told = progress.holders().count() + 1 == place.isr.len();
-            if all_have_told && place.isr.len() >= MIN_ISR && place.elr.is_empty() {
-                watermark = have.min().unwrap_or(watermark).max(watermark);
+        let Some(state) = replica.progress_mut() else { return Vec::new() };
+        let min_isr = if mutant == Some(Mutant::CommitsBelowMinIsr) { 1 } else { MIN_ISR };
+        let mut high_watermark =
+            state.high_watermark(durable_end, partition.effective_min_isr(min_isr));
+        if mutant == Some(Mutant::IgnoresProposedIsr) {
+            let ends = state.in_sync_followers().map(|follower| follower.end).chain([durable_end]);
+            let all_have_fetched = state.in_sync_followers().count() + 1 == partition.isr.len();
+            if all_have_fetched && partition.isr.len() >= MIN_ISR && partition.elr.is_empty() {
+                high_watermark = ends.min().unwrap_or(high_watermark).max(high_watermark);
             }
         }
-        self.disk.watermark = self.disk.watermark.max(watermark);
-        let is_acknowledged =
-            |offset: &Offset| *offset < watermark || mutant == Some(Mutant::AcksAlone);
-        let (done, left) = waiting.iter().copied().partition(is_acknowledged);
-        *waiting = left;
-        done
+        self.disk.high_watermark = self.disk.high_watermark.max(high_watermark);
+        let is_acknowledged = |offset: &Offset| {
+            *offset < high_watermark || mutant == Some(Mutant::AcksBeforeReplication)
+        };
+        let (acked, pending) = pending_acks.iter().copied().partition(is_acknowledged);
+        *pending_acks = pending;
+        acked
     }
 
     /// Whether it is in sync, as far as it knows.
     pub(crate) fn is_in_sync(&self) -> bool {
-        let place = self.process.as_ref().and_then(|process| process.place.as_ref());
-        place.is_some_and(|place| place.isr.contains(&self.id))
+        let partition = self.process.as_ref().and_then(|process| process.partition.as_ref());
+        partition.is_some_and(|partition| partition.isr.contains(&self.id))
     }
 
     /// Asks its leader for what comes next.
@@ -401,15 +424,15 @@ impl Node {
         let leader_epoch = process.job.is_none().then_some(follower.leader_epoch())?;
         let may_be_unflushed = match durability {
             _ if !self.is_in_sync() && mutant != Some(Mutant::JoinsUnflushed) => {
-                self.disk.end() < process.told
+                self.disk.end() < process.leader_high_watermark
             }
             Durability::Replicated => true,
             Durability::Fsync => false,
         };
-        let is_vouched = may_be_unflushed || self.disk.flushed == self.disk.log.len();
-        is_vouched.then_some(Fetch {
+        let may_fetch = may_be_unflushed || self.disk.flushed == self.disk.log.len();
+        may_fetch.then_some(Fetch {
             from: self.id,
-            to: process.place.as_ref()?.leader?,
+            to: process.partition.as_ref()?.leader?,
             broker_epoch: process.epoch,
             leader_epoch,
             offset: self.disk.end(),
@@ -418,106 +441,120 @@ impl Node {
     }
 
     /// Answers a Fetch, as `broker/src/api/data/fetch.rs` does, if it leads in that epoch.
-    pub(crate) fn answer(
+    pub(crate) fn handle_fetch(
         &mut self,
         fetch: Fetch,
         now: Now,
         mutant: Option<Mutant>,
-    ) -> Option<Fetchable> {
+    ) -> Option<FetchResponse> {
         let end = self.disk.end();
-        let Process { replica: Some(replica), place: Some(place), .. } = self.process.as_mut()?
+        let Process { replica: Some(replica), partition: Some(partition), .. } =
+            self.process.as_mut()?
         else {
             return None;
         };
-        let progress = replica.progress_mut()?;
-        (place.leader_epoch == fetch.leader_epoch).then_some(())?;
-        let mut answer = Answer { error: ErrorCode::None, diverging: None, log_start: 0 };
-        let found = fetch.last_epoch.and_then(|last| self.disk.epochs.end_offset_for(last, end));
+        let state = replica.progress_mut()?;
+        (partition.leader_epoch == fetch.leader_epoch).then_some(())?;
+        let mut response =
+            PartitionResponse { error: ErrorCode::None, diverging: None, log_start: 0 };
+        let epoch_end =
+            fetch.last_epoch.and_then(|last| self.disk.epochs.end_offset_for(last, end));
         if mutant != Some(Mutant::IgnoresDivergence) {
             let diverges =
                 |(epoch, end): &(_, _)| Some(*epoch) < fetch.last_epoch || *end < fetch.offset;
-            answer.diverging = found.filter(diverges);
+            response.diverging = epoch_end.filter(diverges);
         }
         let mut entry = None;
-        if answer.diverging.is_none() && fetch.offset > end {
-            answer.error = ErrorCode::OffsetOutOfRange;
-        } else if answer.diverging.is_none() {
-            let joins_early =
-                mutant == Some(Mutant::JoinsEarly) && !progress.is_in_sync(fetch.from);
-            progress.fetched(Fetched {
+        if response.diverging.is_none() && fetch.offset > end {
+            response.error = ErrorCode::OffsetOutOfRange;
+        } else if response.diverging.is_none() {
+            let joins_early = mutant == Some(Mutant::JoinsEarly) && !state.is_in_sync(fetch.from);
+            state.on_fetch(FollowerFetch {
                 follower: fetch.from,
                 broker_epoch: fetch.broker_epoch,
                 offset: if joins_early { end } else { fetch.offset },
-                start: 0,
-                end,
+                log_start: 0,
+                leader_end: end,
                 may_join: true,
                 now,
             });
             entry = self.disk.get(fetch.offset).copied();
         }
-        Some(Fetchable { answer, entry, watermark: self.disk.watermark })
+        Some(FetchResponse { response, entry, high_watermark: self.disk.high_watermark })
     }
 
     /// Applies a fetch response, which may start or plan a job. Returns the truncation that it plans, if any.
-    pub(crate) fn take(
+    pub(crate) fn handle_fetch_response(
         &mut self,
-        fetched: Fetchable,
+        fetched: FetchResponse,
         now: Now,
         mutant: Option<Mutant>,
     ) -> Option<Truncation> {
-        let Fetchable { answer, entry, watermark } = fetched;
-        let (end, known) = (self.disk.end(), self.disk.watermark);
+        let FetchResponse { response, entry, high_watermark } = fetched;
+        let (end, metadata) = (self.disk.end(), self.disk.high_watermark);
         let process = self.process.as_mut()?;
         // A copy, so that the model has no states that differ only in their backoff.
-        let mut follower: Follow = process.replica.as_mut()?.fetching()?.clone();
-        match follower.answered(&answer, &LogState::new(0, end, known), &self.disk.epochs, now) {
-            Step::Nothing => {}
-            Step::Append => {
-                (process.told, process.job) = (watermark, entry.map(LogJob::Write));
-                self.disk.watermark = known.max(watermark.min(end));
+        let mut follower: FollowerState = process.replica.as_mut()?.fetching()?.clone();
+        match follower.on_response(
+            &response,
+            &LogState::new(0, end, metadata),
+            &self.disk.epochs,
+            now,
+        ) {
+            FollowerAction::Retry => {}
+            FollowerAction::Append => {
+                (process.leader_high_watermark, process.job) =
+                    (high_watermark, entry.map(LogJob::Write));
+                self.disk.high_watermark = metadata.max(high_watermark.min(end));
             }
-            Step::Cut { to, is_committed } => {
+            FollowerAction::Truncate { to, loses_committed: is_committed } => {
                 let (leader_epoch, kind) = (follower.leader_epoch(), TruncationKind::Suffix);
                 self.step(
                     Event::PlanTruncation(Truncation { leader_epoch, to, kind, is_committed }),
                     mutant,
                 );
             }
-            Step::StartAgain { .. } => unreachable!("all logs begin at 0"),
-            Step::BeginBehind => unreachable!("there is no bucket"),
+            FollowerAction::ResetLog { .. } => unreachable!("all logs begin at 0"),
+            FollowerAction::ResetToRemoteEnd => unreachable!("there is no bucket"),
         }
         self.planned_truncation()
     }
 
     /// Who should be in sync, if it leads and that is news.
-    pub(crate) fn propose(&mut self, now: Now) -> Option<Proposal> {
+    pub(crate) fn propose(&mut self, now: Now) -> Option<IsrProposal> {
         let end = self.disk.end();
-        self.process.as_mut()?.replica.as_mut()?.progress_mut()?.proposal(
+        self.process.as_mut()?.replica.as_mut()?.progress_mut()?.propose_isr(
             end,
             now,
-            LAG_MAX,
+            MAX_LAG,
             &|_| true,
         )
     }
 
     /// The controller's answer to its proposal, or that there is none.
-    pub(crate) fn told(&mut self, taken: Option<bool>, now: Now, mutant: Option<Mutant>) {
+    pub(crate) fn on_proposal_result(
+        &mut self,
+        is_accepted: Option<bool>,
+        now: Now,
+        mutant: Option<Mutant>,
+    ) {
         let end = self.disk.end();
-        let Some(progress) =
-            self.process.as_mut().and_then(|it| it.replica.as_mut()?.progress_mut())
+        let Some(state) = self.process.as_mut().and_then(|it| it.replica.as_mut()?.progress_mut())
         else {
             return;
         };
-        let before = progress.clone();
-        match taken {
-            Some(taken) => progress.answered(taken),
-            None if mutant == Some(Mutant::TakesSilenceForRefusal) => progress.answered(false),
-            None => progress.unanswered(),
+        let previous = state.clone();
+        match is_accepted {
+            Some(is_accepted) => state.on_proposal_response(is_accepted),
+            None if mutant == Some(Mutant::TreatsTimeoutAsRejection) => {
+                state.on_proposal_response(false)
+            }
+            None => state.on_proposal_outcome_unknown(),
         }
-        if *progress != before {
+        if *state != previous {
             // Its pause begins with the next look at it: as if that had been so long ago that it is over.
-            let begun = Now { tick: now.tick.saturating_sub(PAUSE), ..now };
-            progress.proposal(end, begun, LAG_MAX, &|_| true);
+            let backoff_start = Now { tick: now.tick.saturating_sub(PROPOSAL_BACKOFF), ..now };
+            state.propose_isr(end, backoff_start, MAX_LAG, &|_| true);
         }
     }
 }

@@ -41,5 +41,5 @@ mod transitions;
 pub use model::Replication;
 pub use mutant::Mutant;
 pub use scenario::{Budget, DEEP_SCENARIOS, Durability, SCENARIOS, Scenario};
-pub use search::{Broken, Seen, counter_example, search};
+pub use search::{SearchStats, Violation, counter_example, search};
 pub use state::{Action, State};

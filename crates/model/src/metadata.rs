@@ -6,12 +6,12 @@ use std::sync::Arc;
 
 use config::Settings;
 use engine::metadata::{
-    Broker, Controller, Decision, Departure, Image, Partition, Record, Registration,
+    Broker, Controller, Decision, Image, Partition, PendingIsrRemoval, Record, Registration,
     SupportedFeature,
 };
 use engine::{BrokerId, TopicId};
 
-use crate::broker::{Known, Node};
+use crate::broker::{MetadataView, Node};
 use crate::mutant::Mutant;
 
 pub(crate) const TOPIC: TopicId = wire::Uuid([7; 16]);
@@ -22,12 +22,12 @@ pub(crate) const TOPIC_NAME: &str = "t";
 pub(crate) struct Metadata {
     image: Image,
     /// The partition's place in it.
-    pub(crate) place: Arc<Partition>,
+    pub(crate) partition: Arc<Partition>,
 }
 
 impl Metadata {
     /// The brokers of these nodes are in, and the partition has this place.
-    pub(crate) fn new(nodes: &[Arc<Node>], place: &Partition) -> Self {
+    pub(crate) fn new(nodes: &[Arc<Node>], partition: &Partition) -> Self {
         let mut image = Image::default();
         for node in nodes {
             let epoch = node.process.as_ref().map_or(-1, |process| process.epoch);
@@ -49,37 +49,45 @@ impl Metadata {
             image.apply(&Record::RegisterBroker { id, broker });
         }
         image.apply(&Record::Topic { id: TOPIC, name: TOPIC_NAME.into() });
-        let mut metadata = Self { image, place: Arc::new(place.clone()) };
-        metadata.place(place.clone());
+        let mut metadata = Self { image, partition: Arc::new(partition.clone()) };
+        metadata.partition(partition.clone());
         metadata
     }
 
     /// What a broker learns of them.
-    pub(crate) fn known(&self, id: BrokerId) -> Known {
+    pub(crate) fn view_for(&self, id: BrokerId) -> MetadataView {
         let broker = self.broker(id);
-        Known { place: Arc::clone(&self.place), epoch: broker.epoch, is_fenced: broker.fenced }
+        MetadataView {
+            partition: Arc::clone(&self.partition),
+            epoch: broker.epoch,
+            is_fenced: broker.fenced,
+        }
     }
 
     /// Who is to leave, and has obeyed that somebody else leads.
-    pub(crate) fn departures(&self, nodes: &[Arc<Node>], settings: &Settings) -> Vec<Departure> {
-        let has_obeyed = |it: &Departure| {
+    pub(crate) fn pending_isr_removals(
+        &self,
+        nodes: &[Arc<Node>],
+        settings: &Settings,
+    ) -> Vec<PendingIsrRemoval> {
+        let has_applied = |it: &PendingIsrRemoval| {
             let node = nodes.iter().find(|node| node.id == it.broker);
-            let place = node.and_then(|node| node.process.as_ref()?.place.as_ref());
-            place.is_some_and(|place| place.leader_epoch >= it.leader_epoch)
+            let partition = node.and_then(|node| node.process.as_ref()?.partition.as_ref());
+            partition.is_some_and(|partition| partition.leader_epoch >= it.leader_epoch)
         };
-        let mut departures = Controller { image: &self.image, settings }.departures();
-        departures.retain(has_obeyed);
-        departures
+        let mut removals = Controller { image: &self.image, settings }.pending_isr_removals();
+        removals.retain(has_applied);
+        removals
     }
 
     /// The replicas, with a broker more than are to be there, or without it.
-    pub(crate) fn moved(&self, id: BrokerId) -> Vec<BrokerId> {
-        let Partition { replicas, removing, .. } = &*self.place;
+    pub(crate) fn toggled_replicas(&self, id: BrokerId) -> Vec<BrokerId> {
+        let Partition { replicas, removing, .. } = &*self.partition;
         let stays = |other: &&BrokerId| !removing.contains(other);
         let mut target: Vec<BrokerId> = replicas.iter().filter(stays).copied().collect();
         match target.iter().position(|other| *other == id) {
-            Some(at) => {
-                target.remove(at);
+            Some(index) => {
+                target.remove(index);
             }
             None => target.push(id),
         }
@@ -101,14 +109,14 @@ impl Metadata {
         for record in records {
             match record {
                 Record::Partition { mut partition, .. } => {
-                    if mutant == Some(Mutant::ForgetsTheOldLeader) {
-                        forget_old_leader(&self.place, &mut partition);
-                    } else if mutant == Some(Mutant::KeepsEligible) {
-                        keep_eligible(&self.place, &mut partition);
-                    } else if mutant == Some(Mutant::KeepsTheLeaderEpoch) {
-                        partition.leader_epoch = self.place.leader_epoch;
+                    if mutant == Some(Mutant::DropsOldLeaderFromIsr) {
+                        drop_old_leader(&self.partition, &mut partition);
+                    } else if mutant == Some(Mutant::KeepsStaleElr) {
+                        keep_eligible(&self.partition, &mut partition);
+                    } else if mutant == Some(Mutant::ReusesLeaderEpoch) {
+                        partition.leader_epoch = self.partition.leader_epoch;
                     }
-                    self.place(partition);
+                    self.partition(partition);
                 }
                 record => self.image.apply(&record),
             }
@@ -123,29 +131,30 @@ impl Metadata {
         settings: &Settings,
         mutant: Option<Mutant>,
     ) -> i64 {
-        let before = Partition::clone(&self.place);
+        let previous = Partition::clone(&self.partition);
         let registration = registration(node, self.image.last_broker_epoch() + 1);
         let reply = self.decide(settings, mutant, |c| c.register_broker(registration));
         let epoch = reply.expect("its address is known, and nobody else has its id");
-        if mutant == Some(Mutant::LeadsOnAfterItsDeath) && before.leader == Some(node.id) {
-            self.place(before);
-        } else if mutant == Some(Mutant::EligibleAfterPowerLoss) && before.elr.contains(&node.id) {
-            let mut place = Partition::clone(&self.place);
-            place.elr = before.elr;
-            self.place(place);
+        if mutant == Some(Mutant::KeepsLeadingAfterRestart) && previous.leader == Some(node.id) {
+            self.partition(previous);
+        } else if mutant == Some(Mutant::KeepsElrAfterPowerLoss) && previous.elr.contains(&node.id)
+        {
+            let mut partition = Partition::clone(&self.partition);
+            partition.elr = previous.elr;
+            self.partition(partition);
         }
         epoch
     }
 
-    fn place(&mut self, partition: Partition) {
-        self.place = Arc::new(partition.clone());
+    fn partition(&mut self, partition: Partition) {
+        self.partition = Arc::new(partition.clone());
         self.image.apply(&Record::Partition { topic_id: TOPIC, index: 0, partition });
     }
 }
 
 impl Hash for Metadata {
     fn hash<H: Hasher>(&self, state: &mut H) {
-        self.place.hash(state);
+        self.partition.hash(state);
         for (_, broker) in self.image.brokers() {
             let directory = broker.directory.0[0];
             (broker.epoch, directory, broker.fenced, broker.in_controlled_shutdown).hash(state);
@@ -154,17 +163,17 @@ impl Hash for Metadata {
 }
 
 /// Whoever is eligible stays so, unless it is in sync.
-fn keep_eligible(before: &Partition, next: &mut Partition) {
+fn keep_eligible(previous: &Partition, next: &mut Partition) {
     let stays = |id: &BrokerId| {
-        !next.isr.contains(id) && (before.elr.contains(id) || next.elr.contains(id))
+        !next.isr.contains(id) && (previous.elr.contains(id) || next.elr.contains(id))
     };
     next.elr = next.replicas.iter().copied().filter(stays).collect();
 }
 
 /// Whoever led does not stay in sync until it follows.
-fn forget_old_leader(before: &Partition, next: &mut Partition) {
-    if before.leader != next.leader && next.leader.is_some() {
-        next.isr.retain(|id| Some(*id) != before.leader);
+fn drop_old_leader(previous: &Partition, next: &mut Partition) {
+    if previous.leader != next.leader && next.leader.is_some() {
+        next.isr.retain(|id| Some(*id) != previous.leader);
     }
 }
 
@@ -176,8 +185,8 @@ fn registration(node: &Node, incarnation: i64) -> Registration {
         directory: wire::Uuid([node.disk.directory; 16]),
         listeners: vec!["PLAINTEXT://broker:9092".parse().expect("it is a listener")],
         rack: None,
-        features: SupportedFeature::of_this_build(),
-        previous_epoch: node.disk.whole_under,
+        features: SupportedFeature::for_this_build(),
+        previous_epoch: node.disk.previous_broker_epoch,
         predecessor_is_alive: false,
         is_controller_only: false,
     }

@@ -7,12 +7,12 @@ use engine::metadata::Partition;
 use engine::{BrokerId, LeaderEpoch};
 use stateright::{Model, Property};
 
-use crate::broker::{Known, MIN_ISR, Node};
+use crate::broker::{MIN_ISR, MetadataView, Node};
 use crate::metadata::Metadata;
 use crate::mutant::Mutant;
 use crate::properties;
 use crate::scenario::{Budget, Durability, Scenario};
-use crate::state::{Action, BROKERS, Past, State};
+use crate::state::{Action, BROKERS, History, State};
 
 /// The protocol in one scenario, whole or with one rule broken.
 #[derive(Debug)]
@@ -25,127 +25,140 @@ pub struct Replication {
 impl Replication {
     /// The protocol in `scenario`, with a rule broken or none.
     pub fn new(scenario: Scenario, mutant: Option<Mutant>) -> Self {
-        let fixed = Properties::from([("min.insync.replicas".to_owned(), MIN_ISR.to_string())]);
-        let settings = Settings::resolve(fixed).expect("this setting exists");
+        let properties =
+            Properties::from([("min.insync.replicas".to_owned(), MIN_ISR.to_string())]);
+        let settings = Settings::resolve(properties).expect("this setting exists");
         Self { scenario, mutant, settings }
     }
 
     /// What happens by itself, sooner or later.
-    fn work(&self, state: &State, actions: &mut Vec<Action>) {
+    fn protocol_actions(&self, state: &State, actions: &mut Vec<Action>) {
         let Scenario { durability, .. } = self.scenario;
-        for (at, node) in state.nodes.iter().enumerate() {
+        for (idx, node) in state.nodes.iter().enumerate() {
             let Some(process) = &node.process else {
-                actions.push(Action::Start(at));
-                if !state.is_fenced(at) {
-                    actions.push(Action::Fence(at));
+                actions.push(Action::Start(idx));
+                if !state.is_fenced(idx) {
+                    actions.push(Action::Fence(idx));
                 }
                 continue;
             };
-            let is_caught_up = state.is_caught_up(at);
+            let is_caught_up = state.is_caught_up(idx);
             if !is_caught_up {
-                actions.push(Action::Follow(at));
+                actions.push(Action::ApplyMetadata(idx));
             }
-            if process.is_stopping || (is_caught_up && state.is_fenced(at)) {
-                actions.push(Action::Beat(at));
+            if process.is_stopping || (is_caught_up && state.is_fenced(idx)) {
+                actions.push(Action::Heartbeat(idx));
             }
             if node.fetch(durability, self.mutant).is_some() {
-                actions.push(Action::Copy(at));
+                actions.push(Action::Fetch(idx));
             }
             if node.has_job() {
-                actions.push(Action::AdvanceJob(at));
+                actions.push(Action::AdvanceJob(idx));
             }
-            let is_asking = state.asked.iter().any(|it| it.is_awaited && it.leader == node.id);
-            if node.leads().is_some() && !is_asking {
-                actions.push(Action::Propose(at));
+            let has_proposal =
+                state.proposals.iter().any(|it| it.is_awaited && it.leader == node.id);
+            if node.leader_state().is_some() && !has_proposal {
+                actions.push(Action::ProposeIsr(idx));
             }
-            let is_flushed_alone =
-                durability == Durability::Replicated && !self.scenario.loses_the_newest();
-            let may_flush = !is_flushed_alone || !node.is_in_sync();
+            let flushes_in_background =
+                durability == Durability::Replicated && !self.scenario.may_lose_unflushed();
+            let may_flush = !flushes_in_background || !node.is_in_sync();
             if may_flush && node.disk.flushed < node.disk.log.len() {
-                actions.push(Action::Flush(at));
+                actions.push(Action::Flush(idx));
             }
         }
-        if !state.metadata.departures(&state.nodes, &self.settings).is_empty() {
-            actions.push(Action::LetGo);
+        if !state.metadata.pending_isr_removals(&state.nodes, &self.settings).is_empty() {
+            actions.push(Action::RemoveFromIsr);
         }
-        actions.extend((0..state.asked.len()).map(Action::Decide));
-        actions.extend((0..state.late.len()).map(Action::Arrive));
+        actions.extend((0..state.proposals.len()).map(Action::HandleProposal));
+        actions.extend((0..state.delayed_fetches.len()).map(Action::DeliverFetch));
     }
 
     /// What a client, a person or bad luck does, as often as the scenario allows.
-    fn luck(&self, state: &State, actions: &mut Vec<Action>) {
-        let left = state.left;
-        for (at, node) in state.nodes.iter().enumerate() {
-            self.storage_luck(state, at, actions);
+    fn external_actions(&self, state: &State, actions: &mut Vec<Action>) {
+        let budget = state.budget;
+        for (idx, node) in state.nodes.iter().enumerate() {
+            self.storage_faults(state, idx, actions);
             let Some(process) = &node.process else { continue };
-            if left.records > 0 && node.leads().is_some() {
-                actions.push(Action::Produce(at));
+            if budget.records > 0 && node.leader_state().is_some() {
+                actions.push(Action::Produce(idx));
             }
-            if left.late_fetches > 0 && node.fetch(self.scenario.durability, self.mutant).is_some()
+            if budget.late_fetches > 0
+                && node.fetch(self.scenario.durability, self.mutant).is_some()
             {
-                actions.push(Action::Delay(at));
+                actions.push(Action::DelayFetch(idx));
             }
-            if left.slow_jobs > 0 && node.fetch(self.scenario.durability, self.mutant).is_some() {
-                actions.push(Action::FetchSlowly(at));
+            if budget.slow_jobs > 0 && node.fetch(self.scenario.durability, self.mutant).is_some() {
+                actions.push(Action::FetchSlowly(idx));
             }
-            if left.kills > 0 {
-                actions.push(Action::Kill(at));
+            if budget.kills > 0 {
+                actions.push(Action::Kill(idx));
             }
-            if left.silences > 0 && !state.is_fenced(at) {
-                actions.push(Action::Fence(at));
+            if budget.fencings > 0 && !state.is_fenced(idx) {
+                actions.push(Action::Fence(idx));
             }
-            if left.stops > 0 && !process.is_stopping {
-                actions.push(Action::Stop(at));
+            if budget.stops > 0 && !process.is_stopping {
+                actions.push(Action::Stop(idx));
             }
         }
-        if left.give_ups > 0 {
-            let awaited = (0..state.asked.len()).filter(|which| state.asked[*which].is_awaited);
-            let give_up = |which| [true, false].map(|is_lost| Action::GiveUp { which, is_lost });
+        if budget.proposal_timeouts > 0 {
+            let awaited =
+                (0..state.proposals.len()).filter(|proposal| state.proposals[*proposal].is_awaited);
+            let give_up = |proposal| {
+                [true, false].map(|is_lost| Action::TimeOutProposal { proposal, is_lost })
+            };
             actions.extend(awaited.flat_map(give_up));
         }
-        if left.elections > 0 {
-            actions.push(Action::Prefer);
+        if budget.elections > 0 {
+            actions.push(Action::ElectPreferred);
         }
-        if left.moves > 0 {
-            let moves = |at: &usize| state.metadata.moved(state.nodes[*at].id).len() >= MIN_ISR;
-            actions.extend((0..BROKERS).filter(moves).map(Action::Move));
+        if budget.reassignments > 0 {
+            let may_reassign = |idx: &usize| {
+                state.metadata.toggled_replicas(state.nodes[*idx].id).len() >= MIN_ISR
+            };
+            actions.extend((0..BROKERS).filter(may_reassign).map(Action::Reassign));
         }
-        if left.hours > 0 {
-            actions.push(Action::Pass);
+        if budget.hours > 0 {
+            actions.push(Action::AdvanceTime);
         }
-        if left.outages > 0 {
-            let [one, two, three] = state.nodes.each_ref().map(|node| node.disk.kept());
-            for (first, second) in one.flat_map(|it| two.clone().map(move |other| (it, other))) {
-                actions.extend(
-                    three
-                        .clone()
-                        .map(|third| Action::LosePowerEverywhere { kept: [first, second, third] }),
-                );
+        if budget.outages > 0 {
+            let [lengths_0, lengths_1, lengths_2] =
+                state.nodes.each_ref().map(|node| node.disk.surviving_lengths());
+            for (first, second) in
+                lengths_0.flat_map(|it| lengths_1.clone().map(move |other| (it, other)))
+            {
+                actions.extend(lengths_2.clone().map(|third| Action::LosePowerEverywhere {
+                    surviving: [first, second, third],
+                }));
             }
         }
     }
 
     /// Machines and disks: no more at once than is promised (`docs/internals/restarts.md`).
-    fn storage_luck(&self, state: &State, at: usize, actions: &mut Vec<Action>) {
-        let Budget { power_losses, lost_disks, .. } = state.left;
-        let node = &state.nodes[at];
-        let all_are_whole = state.nodes.iter().all(|node| !node.is_suspect);
-        let may_be_more = self.scenario.durability == Durability::Fsync
-            || self.mutant == Some(Mutant::TwoMachinesAtOnce);
-        if power_losses > 0 && (all_are_whole || may_be_more) {
-            actions.extend(node.disk.kept().map(|kept| Action::LosePower { at, kept }));
+    fn storage_faults(&self, state: &State, idx: usize, actions: &mut Vec<Action>) {
+        let Budget { power_losses, lost_disks, .. } = state.budget;
+        let node = &state.nodes[idx];
+        let all_are_intact = state.nodes.iter().all(|node| !node.may_have_lost_records);
+        let may_overlap = self.scenario.durability == Durability::Fsync
+            || self.mutant == Some(Mutant::OverlappingPowerLosses);
+        if power_losses > 0 && (all_are_intact || may_overlap) {
+            actions.extend(
+                node.disk
+                    .surviving_lengths()
+                    .map(|surviving| Action::LosePower { node: idx, surviving }),
+            );
         }
-        let place = &state.metadata.place;
-        let mut holders = place.isr.iter().chain(&place.elr);
-        if lost_disks > 0 && all_are_whole && holders.any(|id| *id != node.id) {
-            actions.push(Action::LoseDisk(at));
+        let partition = &state.metadata.partition;
+        let mut eligible = partition.isr.iter().chain(&partition.elr);
+        if lost_disks > 0 && all_are_intact && eligible.any(|id| *id != node.id) {
+            actions.push(Action::LoseDisk(idx));
         }
     }
 
     /// Whether nothing is left to do.
-    pub(crate) fn is_at_rest(&self, state: &State) -> bool {
+    pub(crate) fn is_quiescent(&self, state: &State) -> bool {
         let mut actions = Vec::new();
-        self.work(state, &mut actions);
+        self.protocol_actions(state, &mut actions);
         actions.into_iter().all(|action| self.next_state(state, action).is_none())
     }
 }
@@ -156,7 +169,7 @@ impl Model for Replication {
 
     fn init_states(&self) -> Vec<State> {
         let ids = [1, 2, 3].map(BrokerId);
-        let place = Partition {
+        let partition = Partition {
             leader: Some(ids[0]),
             leader_epoch: LeaderEpoch(0),
             partition_epoch: 0,
@@ -169,23 +182,31 @@ impl Model for Replication {
             truncations: Vec::new(),
         };
         let nodes = ids.map(|id| {
-            let place = Arc::new(place.clone());
-            let known = Known { place, epoch: i64::from(id.0), is_fenced: false };
-            Arc::new(Node::new(id, known))
+            let partition = Arc::new(partition.clone());
+            let view = MetadataView { partition, epoch: i64::from(id.0), is_fenced: false };
+            Arc::new(Node::new(id, view))
         });
-        let metadata = Metadata::new(&nodes, &place);
-        let (asked, late, past) = (Vec::new(), Vec::new(), Past::default());
-        vec![State { metadata, nodes, asked, late, left: self.scenario.budget, hour: 0, past }]
+        let metadata = Metadata::new(&nodes, &partition);
+        let (proposals, delayed_fetches, history) = (Vec::new(), Vec::new(), History::default());
+        vec![State {
+            metadata,
+            nodes,
+            proposals,
+            delayed_fetches,
+            budget: self.scenario.budget,
+            hour: 0,
+            history,
+        }]
     }
 
     fn actions(&self, state: &State, actions: &mut Vec<Action>) {
-        self.work(state, actions);
-        self.luck(state, actions);
+        self.protocol_actions(state, actions);
+        self.external_actions(state, actions);
     }
 
     fn next_state(&self, last: &State, action: Action) -> Option<State> {
         let mut state = last.clone();
-        self.happen(&mut state, action);
+        self.apply_action(&mut state, action);
         (state != *last).then_some(state)
     }
 

@@ -11,58 +11,61 @@ use crate::scenario::Budget;
 use crate::state::{BROKERS, State};
 
 /// Whoever may be elected, and the leader, have all that was acknowledged.
-pub const SURVIVES: &str = "what was acknowledged survives";
+pub const ACKED_SURVIVES: &str = "what was acknowledged survives";
 /// Whoever may be elected, and the leader, have all that was acknowledged and on the disks.
 pub const FLUSHED_SURVIVES: &str = "what was acknowledged and flushed survives";
 /// What is acknowledged has `min.insync.replicas` copies.
-pub const COPIED: &str = "what is acknowledged has enough copies";
+pub const ENOUGH_REPLICAS: &str = "what is acknowledged has enough copies";
 /// One offset and epoch is one record, and so are all before it.
 pub const LOGS_MATCH: &str = "logs match";
 /// Replicas agree on what both know to be committed.
 pub const PREFIXES_AGREE: &str = "committed prefixes agree";
 /// No follower cuts what it knew to be committed.
-pub const UNCUT: &str = "nothing committed is cut";
+pub const NO_COMMITTED_TRUNCATION: &str = "nothing committed is cut";
 /// The watermark that consumers were told does not go back.
-pub const WATERMARK: &str = "the watermark does not go back";
+pub const WATERMARK_MONOTONIC: &str = "the watermark does not go back";
 /// One process acknowledges in a leader epoch.
 pub const ONE_LEADER: &str = "one leader acknowledges in an epoch";
 /// When nothing is left to do, somebody leads, all are in sync, and all producers were answered.
-pub const HEALS: &str = "everything heals";
+pub const CONVERGES: &str = "everything heals";
 /// Only a leader's own appends change the end of its log.
 pub const STABLE_END: &str = "no job of an earlier role runs on a leader's log";
 
 pub(crate) fn all() -> Vec<Property<Replication>> {
     vec![
-        Property::always(SURVIVES, |model: &Replication, state: &State| {
-            model.scenario.loses_the_newest() || survives(state, &state.past.acked)
+        Property::always(ACKED_SURVIVES, |model: &Replication, state: &State| {
+            model.scenario.may_lose_unflushed() || survives(state, &state.history.acked)
         }),
-        Property::always(FLUSHED_SURVIVES, |_, state: &State| survives(state, &state.past.flushed)),
+        Property::always(FLUSHED_SURVIVES, |_, state: &State| {
+            survives(state, &state.history.flushed)
+        }),
         // Which copies there were before a machine or a disk was lost, nobody can see.
-        Property::always(COPIED, |model, state: &State| {
+        Property::always(ENOUGH_REPLICAS, |model, state: &State| {
             let Budget { power_losses, lost_disks, .. } = model.scenario.budget;
-            power_losses + lost_disks > 0 || !state.past.was_thin
+            power_losses + lost_disks > 0 || !state.history.was_under_replicated
         }),
         Property::always(LOGS_MATCH, |_, state| logs_match(state)),
         Property::always(PREFIXES_AGREE, |model: &Replication, state| {
-            model.scenario.loses_the_newest() || prefixes_agree(state)
+            model.scenario.may_lose_unflushed() || prefixes_agree(state)
         }),
-        Property::always(UNCUT, |model: &Replication, state: &State| {
-            model.scenario.loses_the_newest() || !state.past.was_committed_cut
+        Property::always(NO_COMMITTED_TRUNCATION, |model: &Replication, state: &State| {
+            model.scenario.may_lose_unflushed() || !state.history.was_committed_truncated
         }),
         // Whoever is fenced may go on for what is left of its lease, which has no clock here.
-        Property::always(WATERMARK, |model, state: &State| {
-            let tells =
-                |at: &usize| !state.is_fenced(*at) && model.tells_watermark(&state.nodes[*at]);
-            let leaders = (0..BROKERS).filter(|at| state.nodes[*at].leads().is_some());
-            let told = leaders.filter(tells).map(|at| state.nodes[at].disk.watermark);
-            model.scenario.loses_the_newest()
-                || told.min().is_none_or(|lowest| lowest >= state.past.told)
+        Property::always(WATERMARK_MONOTONIC, |model, state: &State| {
+            let is_exposed =
+                |idx: &usize| !state.is_fenced(*idx) && model.exposes_watermark(&state.nodes[*idx]);
+            let leaders = (0..BROKERS).filter(|idx| state.nodes[*idx].leader_state().is_some());
+            let watermarks =
+                leaders.filter(is_exposed).map(|idx| state.nodes[idx].disk.high_watermark);
+            model.scenario.may_lose_unflushed()
+                || watermarks.min().is_none_or(|lowest| lowest >= state.history.exposed_watermark)
         }),
         Property::always(ONE_LEADER, |_, state: &State| {
-            state.past.ackers.windows(2).all(|pair| pair[0].0 != pair[1].0)
+            state.history.ackers.windows(2).all(|pair| pair[0].0 != pair[1].0)
         }),
         Property::always(STABLE_END, |_, state: &State| {
-            state.nodes.iter().all(|node| node.leads().is_none() || !node.has_job())
+            state.nodes.iter().all(|node| node.leader_state().is_none() || !node.has_job())
         }),
         Property::sometimes("a replica is elected during a write", |_, state| {
             matches!(job_of_elected(state), Some(LogJob::Write(_)))
@@ -70,52 +73,56 @@ pub(crate) fn all() -> Vec<Property<Replication>> {
         Property::sometimes("a replica is elected during a truncation", |_, state| {
             matches!(job_of_elected(state), Some(LogJob::Truncate(_)))
         }),
-        Property::always(HEALS, |model, state| is_whole(state) || !model.is_at_rest(state)),
+        Property::always(CONVERGES, |model, state| {
+            is_converged(state) || !model.is_quiescent(state)
+        }),
         Property::sometimes("somebody else leads, after an acknowledgement", |_, state: &State| {
-            let leads = |node: &Node| node.id != state.nodes[0].id;
-            state.leader().is_some_and(leads) && !state.past.acked.is_empty()
+            let is_new_leader = |node: &Node| node.id != state.nodes[0].id;
+            state.leader().is_some_and(is_new_leader) && !state.history.acked.is_empty()
         }),
         Property::sometimes("the in-sync replicas shrink and go on", |_, state: &State| {
-            let place = &state.metadata.place;
-            place.isr.len() == MIN_ISR
-                && place.leader_epoch.0 == 0
-                && place.partition_epoch > 0
-                && !state.past.acked.is_empty()
+            let partition = &state.metadata.partition;
+            partition.isr.len() == MIN_ISR
+                && partition.leader_epoch.0 == 0
+                && partition.partition_epoch > 0
+                && !state.history.acked.is_empty()
         }),
         Property::sometimes("somebody eligible leads, and all heals", |_, state: &State| {
-            state.past.was_eligible_elected && is_whole(state)
+            state.history.was_elr_elected && is_converged(state)
         }),
         Property::sometimes("a machine loses records, and all heals", |_, state: &State| {
-            state.past.was_lost && !state.past.acked.is_empty() && is_whole(state)
+            state.history.lost_unflushed && !state.history.acked.is_empty() && is_converged(state)
         }),
         Property::sometimes("a log is cut where it diverges, and all heals", |_, state: &State| {
-            state.past.was_cut && !state.past.acked.is_empty() && is_whole(state)
+            state.history.was_truncated && !state.history.acked.is_empty() && is_converged(state)
         }),
         Property::sometimes("two epochs are acknowledged", |_, state: &State| {
             let epochs = |pair: &[(LeaderEpoch, _, _)]| pair[0].0 != pair[1].0;
-            state.past.ackers.windows(2).any(epochs)
+            state.history.ackers.windows(2).any(epochs)
         }),
         Property::sometimes("a record is acknowledged in a later epoch", |_, state: &State| {
-            let Some((first, _, _)) = state.past.ackers.first() else { return false };
-            state.past.acked.iter().any(|(_, entry)| entry.epoch < *first)
+            let Some((first, _, _)) = state.history.ackers.first() else { return false };
+            state.history.acked.iter().any(|(_, entry)| entry.epoch < *first)
         }),
     ]
 }
 
 /// Of a machine that lost power the controller hears only when it is back.
 fn survives(state: &State, records: &[(Offset, Entry)]) -> bool {
-    let place = &state.metadata.place;
-    let standing = place.isr.iter().chain(&place.elr).map(|id| state.node(*id));
-    let leader = state.leader().filter(|node| node.knows_watermark());
-    let mut who = standing.filter(|node| !node.is_suspect).chain(leader);
-    who.all(|node| records.iter().all(|(offset, entry)| node.disk.get(*offset) == Some(entry)))
+    let partition = &state.metadata.partition;
+    let electable = partition.isr.iter().chain(&partition.elr).map(|id| state.node(*id));
+    let leader = state.leader().filter(|node| node.knows_high_watermark());
+    let mut required = electable.filter(|node| !node.may_have_lost_records).chain(leader);
+    required.all(|node| records.iter().all(|(offset, entry)| node.disk.get(*offset) == Some(entry)))
 }
 
 /// The job that keeps a replica from leading although it knows that it was elected.
 fn job_of_elected(state: &State) -> Option<LogJob> {
     state.nodes.iter().find_map(|node| {
         let process = node.process.as_ref()?;
-        process.job.filter(|_| process.place.as_ref().is_some_and(|it| it.leader == Some(node.id)))
+        process
+            .job
+            .filter(|_| process.partition.as_ref().is_some_and(|it| it.leader == Some(node.id)))
     })
 }
 
@@ -123,25 +130,25 @@ fn logs_match(state: &State) -> bool {
     let mut seen: BTreeMap<(usize, LeaderEpoch), (u8, Option<Entry>)> = BTreeMap::new();
     state.nodes.iter().all(|node| {
         let log = &node.disk.log;
-        (0..log.len()).all(|at| {
-            let this = (log[at].value, at.checked_sub(1).map(|before| log[before]));
-            *seen.entry((at, log[at].epoch)).or_insert(this) == this
+        (0..log.len()).all(|idx| {
+            let key = (log[idx].value, idx.checked_sub(1).map(|previous| log[previous]));
+            *seen.entry((idx, log[idx].epoch)).or_insert(key) == key
         })
     })
 }
 
 fn prefixes_agree(state: &State) -> bool {
     let nodes = &state.nodes;
-    nodes.iter().flat_map(|one| nodes.iter().map(move |other| (one, other))).all(|(one, other)| {
-        let to = index(one.disk.watermark.min(other.disk.watermark));
-        one.disk.log[..to] == other.disk.log[..to]
+    nodes.iter().flat_map(|a| nodes.iter().map(move |b| (a, b))).all(|(a, b)| {
+        let end = index(a.disk.high_watermark.min(b.disk.high_watermark));
+        a.disk.log[..end] == b.disk.log[..end]
     })
 }
 
-fn is_whole(state: &State) -> bool {
-    let place = &state.metadata.place;
-    let logs: Vec<_> = place.replicas.iter().map(|id| &state.node(*id).disk.log).collect();
-    state.leader().is_some_and(|node| !node.is_waited_for())
-        && place.isr.len() == place.replicas.len()
+fn is_converged(state: &State) -> bool {
+    let partition = &state.metadata.partition;
+    let logs: Vec<_> = partition.replicas.iter().map(|id| &state.node(*id).disk.log).collect();
+    state.leader().is_some_and(|node| !node.has_pending_acks())
+        && partition.isr.len() == partition.replicas.len()
         && logs[1..].iter().all(|log| *log == logs[0])
 }

@@ -11,7 +11,7 @@ use crate::state::Action;
 
 /// What there was in a scenario that holds.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Seen {
+pub struct SearchStats {
     /// How many states.
     pub states: usize,
     /// How many ways from one to another.
@@ -24,7 +24,7 @@ pub struct Seen {
 
 /// What does not hold.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Broken {
+pub struct Violation {
     /// Which property.
     pub property: &'static str,
     /// How it comes to that.
@@ -35,19 +35,19 @@ pub struct Broken {
 ///
 /// # Errors
 /// When a property does not hold.
-pub fn search(scenario: &Scenario) -> Result<Seen, Broken> {
+pub fn search(scenario: &Scenario) -> Result<SearchStats, Violation> {
     let model = Replication::new(*scenario, None);
     let checker = model.checker().finish_when(HasDiscoveries::AnyFailures).spawn_bfs().join();
     let mut sometimes = BTreeSet::new();
     for (property, path) in checker.discoveries() {
         if checker.model().property(property).expectation != Expectation::Sometimes {
-            return Err(Broken { property, history: path.into_actions() });
+            return Err(Violation { property, history: path.into_actions() });
         }
         sometimes.insert(property);
     }
     assert!(checker.is_done(), "nothing broke, so all was searched");
     let (states, transitions) = (checker.unique_state_count(), checker.state_count());
-    Ok(Seen { states, transitions, depth: checker.max_depth(), sometimes })
+    Ok(SearchStats { states, transitions, depth: checker.max_depth(), sometimes })
 }
 
 /// A history in which a mutant breaks `property`.
@@ -57,7 +57,7 @@ pub fn counter_example(
     property: &'static str,
 ) -> Option<Vec<Action>> {
     let model = Replication::new(*scenario, Some(mutant));
-    let found = HasDiscoveries::AllOf(BTreeSet::from([property]));
-    let checker = model.checker().finish_when(found).spawn_bfs().join();
+    let goal = HasDiscoveries::AllOf(BTreeSet::from([property]));
+    let checker = model.checker().finish_when(goal).spawn_bfs().join();
     Some(checker.discovery(property)?.into_actions())
 }

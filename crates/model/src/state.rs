@@ -18,18 +18,18 @@ pub(crate) const BROKERS: usize = 3;
 pub struct State {
     pub(crate) metadata: Metadata,
     pub(crate) nodes: [Arc<Node>; BROKERS],
-    pub(crate) asked: Vec<Asked>,
+    pub(crate) proposals: Vec<InFlightProposal>,
     /// Fetches that are late.
-    pub(crate) late: Vec<Fetch>,
+    pub(crate) delayed_fetches: Vec<Fetch>,
     /// What may still happen.
-    pub(crate) left: Budget,
+    pub(crate) budget: Budget,
     pub(crate) hour: u8,
-    pub(crate) past: Past,
+    pub(crate) history: History,
 }
 
 /// A proposal on its way to the controller.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct Asked {
+pub(crate) struct InFlightProposal {
     pub(crate) leader: BrokerId,
     pub(crate) broker_epoch: i64,
     pub(crate) request: AlterPartition,
@@ -39,7 +39,7 @@ pub(crate) struct Asked {
 
 /// What has happened that the present does not show.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub(crate) struct Past {
+pub(crate) struct History {
     /// What producers were told to be stored, ascending.
     pub(crate) acked: Vec<(Offset, Entry)>,
     /// Those of them that were on the disks of all who could be elected, at one time; ascending. Noted where more is
@@ -48,17 +48,17 @@ pub(crate) struct Past {
     /// Who told them so in which leader epoch, under which registration; ascending.
     pub(crate) ackers: Vec<(LeaderEpoch, BrokerId, i64)>,
     /// Whether something had fewer than `min.insync.replicas` copies then.
-    pub(crate) was_thin: bool,
+    pub(crate) was_under_replicated: bool,
     /// The highest watermark that consumers were told.
-    pub(crate) told: Offset,
+    pub(crate) exposed_watermark: Offset,
     /// Whether a follower cut what its leader does not have.
-    pub(crate) was_cut: bool,
+    pub(crate) was_truncated: bool,
     /// Whether that was committed, as far as the follower knew.
-    pub(crate) was_committed_cut: bool,
+    pub(crate) was_committed_truncated: bool,
     /// Whether a machine lost records with its power.
-    pub(crate) was_lost: bool,
+    pub(crate) lost_unflushed: bool,
     /// Whether somebody was elected who was eligible, and not in sync.
-    pub(crate) was_eligible_elected: bool,
+    pub(crate) was_elr_elected: bool,
 }
 
 /// What may happen; brokers by their index.
@@ -67,34 +67,34 @@ pub enum Action {
     /// A producer sends a record with `acks=all` to one that believes that it leads.
     Produce(usize),
     /// A follower asks for a record, gets it and writes it.
-    Copy(usize),
+    Fetch(usize),
     /// A follower fetches, and the resulting write or truncation takes time.
     FetchSlowly(usize),
     /// That job starts or ends.
     AdvanceJob(usize),
     /// A follower's Fetch is late.
-    Delay(usize),
+    DelayFetch(usize),
     /// It arrives.
-    Arrive(usize),
+    DeliverFetch(usize),
     /// All that is written is on the disk.
     Flush(usize),
     /// A broker applies the newest metadata, as a shard does (`broker/src/replica_manager/apply_metadata.rs`).
-    Follow(usize),
+    ApplyMetadata(usize),
     /// A leader proposes who is in sync.
-    Propose(usize),
+    ProposeIsr(usize),
     /// A proposal reaches the controller, and the answer the leader if it still waits.
-    Decide(usize),
+    HandleProposal(usize),
     /// A leader waits no longer for an answer. The proposal is lost, or comes later.
-    GiveUp {
+    TimeOutProposal {
         /// Which proposal.
-        which: usize,
+        proposal: usize,
         /// Whether it is lost.
         is_lost: bool,
     },
     /// A process starts and registers.
     Start(usize),
     /// A heartbeat: a broker wants in, or stops.
-    Beat(usize),
+    Heartbeat(usize),
     /// The controller fences a broker that it has not heard of.
     Fence(usize),
     /// A process is told to stop.
@@ -104,51 +104,51 @@ pub enum Action {
     /// A machine loses power.
     LosePower {
         /// Whose.
-        at: usize,
+        node: usize,
         /// How many records were on the disk.
-        kept: usize,
+        surviving: usize,
     },
     /// All machines lose power.
     LosePowerEverywhere {
         /// How many records were on each one's disk.
-        kept: [usize; BROKERS],
+        surviving: [usize; BROKERS],
     },
     /// A disk is replaced by an empty one.
     LoseDisk(usize),
     /// The preferred leader is asked for.
-    Prefer,
+    ElectPreferred,
     /// A broker is to have a replica no more, or again.
-    Move(usize),
+    Reassign(usize),
     /// Brokers have said by heartbeats that they have obeyed that somebody else leads, and are let go.
-    LetGo,
+    RemoveFromIsr,
     /// An hour passes.
-    Pass,
+    AdvanceTime,
 }
 
 impl State {
     pub(crate) fn node(&self, id: BrokerId) -> &Node {
-        &self.nodes[at(id)]
+        &self.nodes[node_index(id)]
     }
 
-    pub(crate) fn node_mut(&mut self, at: usize) -> &mut Node {
-        Arc::make_mut(&mut self.nodes[at])
+    pub(crate) fn node_mut(&mut self, idx: usize) -> &mut Node {
+        Arc::make_mut(&mut self.nodes[idx])
     }
 
     /// Whom the controller has made the leader, if it knows.
     pub(crate) fn leader(&self) -> Option<&Node> {
-        let place = &self.metadata.place;
-        let node = self.node(place.leader?);
-        (node.leads_in()? == place.leader_epoch).then_some(node)
+        let partition = &self.metadata.partition;
+        let node = self.node(partition.leader?);
+        (node.leader_epoch()? == partition.leader_epoch).then_some(node)
     }
 
-    pub(crate) fn is_fenced(&self, at: usize) -> bool {
-        self.metadata.broker(self.nodes[at].id).fenced
+    pub(crate) fn is_fenced(&self, idx: usize) -> bool {
+        self.metadata.broker(self.nodes[idx].id).fenced
     }
 
     /// Whether a broker has followed all that concerns it.
-    pub(crate) fn is_caught_up(&self, at: usize) -> bool {
-        let node = &self.nodes[at];
-        node.known.as_ref().is_some_and(|known| *known == self.metadata.known(node.id))
+    pub(crate) fn is_caught_up(&self, idx: usize) -> bool {
+        let node = &self.nodes[idx];
+        node.metadata.as_ref().is_some_and(|applied| *applied == self.metadata.view_for(node.id))
     }
 
     pub(crate) fn now(&self) -> Now {
@@ -157,6 +157,6 @@ impl State {
 }
 
 /// Where a broker is among the nodes.
-pub(crate) fn at(id: BrokerId) -> usize {
+pub(crate) fn node_index(id: BrokerId) -> usize {
     usize::try_from(id.0 - 1).expect("ids count from 1")
 }

@@ -3,148 +3,154 @@
 use std::sync::Arc;
 
 use engine::Offset;
-use engine::metadata::{AlterPartition, Controller, Election, Heartbeat, Reassignment};
+use engine::metadata::{AlterPartition, Controller, ElectionType, Heartbeat, Reassignment};
 
 use crate::broker::{Entry, MIN_ISR, Node, index};
 use crate::metadata::{TOPIC, TOPIC_NAME};
 use crate::model::Replication;
 use crate::mutant::Mutant;
 use crate::scenario::Durability;
-use crate::state::{Action, Asked, BROKERS, State, at};
+use crate::state::{Action, BROKERS, InFlightProposal, State, node_index};
 
 impl Replication {
-    pub(crate) fn happen(&self, state: &mut State, action: Action) {
+    pub(crate) fn apply_action(&self, state: &mut State, action: Action) {
         match action {
-            Action::Produce(at) => {
-                let value = self.scenario.budget.records - state.left.records;
-                let is_taken = state.node_mut(at).produce(value, self.mutant);
-                state.left.records -= u8::from(is_taken);
+            Action::Produce(idx) => {
+                let value = self.scenario.budget.records - state.budget.records;
+                let is_accepted = state.node_mut(idx).produce(value, self.mutant);
+                state.budget.records -= u8::from(is_accepted);
             }
-            Action::Copy(at) => {
-                self.copy(state, at);
-                while state.nodes[at].has_job() {
-                    state.node_mut(at).advance_job(self.mutant);
+            Action::Fetch(idx) => {
+                self.fetch_and_append(state, idx);
+                while state.nodes[idx].has_job() {
+                    state.node_mut(idx).advance_job(self.mutant);
                 }
             }
-            Action::FetchSlowly(at) => {
-                self.copy(state, at);
-                state.left.slow_jobs -= u8::from(state.nodes[at].has_job());
+            Action::FetchSlowly(idx) => {
+                self.fetch_and_append(state, idx);
+                state.budget.slow_jobs -= u8::from(state.nodes[idx].has_job());
             }
-            Action::AdvanceJob(at) => state.node_mut(at).advance_job(self.mutant),
-            Action::Delay(at) => {
-                state.left.late_fetches -= 1;
-                state.late.extend(state.nodes[at].fetch(self.scenario.durability, self.mutant));
+            Action::AdvanceJob(idx) => state.node_mut(idx).advance_job(self.mutant),
+            Action::DelayFetch(idx) => {
+                state.budget.late_fetches -= 1;
+                state
+                    .delayed_fetches
+                    .extend(state.nodes[idx].fetch(self.scenario.durability, self.mutant));
             }
-            Action::Arrive(which) => {
-                let (fetch, now) = (state.late.remove(which), state.now());
-                state.node_mut(at(fetch.to)).answer(fetch, now, self.mutant);
+            Action::DeliverFetch(proposal_idx) => {
+                let (fetch, now) = (state.delayed_fetches.remove(proposal_idx), state.now());
+                state.node_mut(node_index(fetch.to)).handle_fetch(fetch, now, self.mutant);
             }
-            Action::Flush(at) => state.node_mut(at).disk.flush(),
-            Action::Follow(at) => {
-                let known = state.metadata.known(state.nodes[at].id);
-                state.node_mut(at).follow(known, self.mutant);
+            Action::Flush(idx) => state.node_mut(idx).disk.flush(),
+            Action::ApplyMetadata(idx) => {
+                let metadata = state.metadata.view_for(state.nodes[idx].id);
+                state.node_mut(idx).apply_metadata(metadata, self.mutant);
             }
-            Action::Propose(at) => self.propose(state, at),
-            Action::Decide(which) => self.answer_proposal(state, which),
-            Action::GiveUp { which, is_lost } => {
-                state.left.give_ups -= 1;
-                self.tell_leader(state, which, None);
+            Action::ProposeIsr(idx) => self.propose(state, idx),
+            Action::HandleProposal(proposal_idx) => self.handle_proposal(state, proposal_idx),
+            Action::TimeOutProposal { proposal: proposal_idx, is_lost } => {
+                state.budget.proposal_timeouts -= 1;
+                self.notify_leader(state, proposal_idx, None);
                 if is_lost {
-                    state.asked.remove(which);
+                    state.proposals.remove(proposal_idx);
                 }
             }
-            Action::Start(at) => self.start(state, at),
-            Action::Beat(at) => self.beat(state, at),
-            Action::Fence(at) => {
-                let id = state.nodes[at].id;
-                let is_alive = state.nodes[at].process.is_some();
-                state.left.silences -= u8::from(is_alive);
+            Action::Start(idx) => self.start(state, idx),
+            Action::Heartbeat(idx) => self.send_heartbeat(state, idx),
+            Action::Fence(idx) => {
+                let id = state.nodes[idx].id;
+                let is_alive = state.nodes[idx].process.is_some();
+                state.budget.fencings -= u8::from(is_alive);
                 let epoch = state.metadata.broker(id).epoch;
                 let fence = |c: Controller<'_>| c.fence_broker(id, epoch, true);
                 let reply = state.metadata.decide(&self.settings, self.mutant, fence);
                 reply.expect("it is registered");
             }
-            Action::Stop(at) => {
-                state.left.stops -= 1;
-                state.node_mut(at).process.as_mut().expect("it runs").is_stopping = true;
+            Action::Stop(idx) => {
+                state.budget.stops -= 1;
+                state.node_mut(idx).process.as_mut().expect("it runs").is_stopping = true;
             }
-            Action::Kill(at) => {
-                state.left.kills -= 1;
-                state.node_mut(at).die(self.mutant);
+            Action::Kill(idx) => {
+                state.budget.kills -= 1;
+                state.node_mut(idx).kill(self.mutant);
             }
-            Action::LosePower { at, kept } => {
-                state.left.power_losses -= 1;
-                state.past.was_lost |= kept < state.nodes[at].disk.log.len();
-                state.node_mut(at).lose_power(kept, self.mutant);
+            Action::LosePower { node: idx, surviving } => {
+                state.budget.power_losses -= 1;
+                state.history.lost_unflushed |= surviving < state.nodes[idx].disk.log.len();
+                state.node_mut(idx).lose_power(surviving, self.mutant);
             }
-            Action::LosePowerEverywhere { kept } => {
-                state.left.outages -= 1;
-                for (at, kept) in kept.into_iter().enumerate() {
-                    state.past.was_lost |= kept < state.nodes[at].disk.log.len();
-                    state.node_mut(at).lose_power(kept, self.mutant);
+            Action::LosePowerEverywhere { surviving } => {
+                state.budget.outages -= 1;
+                for (idx, surviving) in surviving.into_iter().enumerate() {
+                    state.history.lost_unflushed |= surviving < state.nodes[idx].disk.log.len();
+                    state.node_mut(idx).lose_power(surviving, self.mutant);
                 }
             }
-            Action::LoseDisk(at) => {
-                state.left.lost_disks -= 1;
-                state.node_mut(at).lose_disk(self.mutant);
+            Action::LoseDisk(idx) => {
+                state.budget.lost_disks -= 1;
+                state.node_mut(idx).lose_disk(self.mutant);
             }
-            Action::Prefer => {
-                state.left.elections -= 1;
-                self.elect(state, Election::Preferred);
+            Action::ElectPreferred => {
+                state.budget.elections -= 1;
+                self.elect(state, ElectionType::Preferred);
             }
-            Action::Move(at) => {
-                state.left.moves -= 1;
-                let target = state.metadata.moved(state.nodes[at].id);
+            Action::Reassign(idx) => {
+                state.budget.reassignments -= 1;
+                let target = state.metadata.toggled_replicas(state.nodes[idx].id);
                 let replicas = target.iter().map(|id| id.0).collect();
                 let (topic, index) = (TOPIC_NAME.to_owned(), 0);
-                let asked = Reassignment { topic, index, replicas: Some(replicas) };
-                let alter = |c: Controller<'_>| c.alter_reassignments(vec![asked], true);
+                let reassignment = Reassignment { topic, index, replicas: Some(replicas) };
+                let alter = |c: Controller<'_>| c.alter_reassignments(vec![reassignment], true);
                 state.metadata.decide(&self.settings, self.mutant, alter);
             }
-            Action::LetGo => {
-                let departures = state.metadata.departures(&state.nodes, &self.settings);
-                let let_go = |c: Controller<'_>| c.let_go(&departures);
-                state.metadata.decide(&self.settings, self.mutant, let_go);
+            Action::RemoveFromIsr => {
+                let isr_removals =
+                    state.metadata.pending_isr_removals(&state.nodes, &self.settings);
+                let remove = |c: Controller<'_>| c.remove_from_isr(&isr_removals);
+                state.metadata.decide(&self.settings, self.mutant, remove);
             }
-            Action::Pass => {
-                state.left.hours -= 1;
+            Action::AdvanceTime => {
+                state.budget.hours -= 1;
                 state.hour += 1;
             }
         }
         if self.mutant == Some(Mutant::ElectsUncleanly) {
-            self.elect(state, Election::Unclean);
+            self.elect(state, ElectionType::Unclean);
         }
         self.acknowledge(state);
-        self.note_what_is_flushed(state);
-        self.follow_at_once(state);
-        self.forget_what_has_no_effect(state);
+        self.record_flushed(state);
+        self.apply_metadata_eagerly(state);
+        self.normalize(state);
     }
 
     /// A Fetch and its answer without delay (`broker/src/replication/fetcher.rs`, `api/data/fetch.rs`).
-    fn copy(&self, state: &mut State, from: usize) {
+    fn fetch_and_append(&self, state: &mut State, follower: usize) {
         let now = state.now();
-        let asked = state.nodes[from].fetch(self.scenario.durability, self.mutant);
-        let Some(fetch) = asked else { return };
+        let request = state.nodes[follower].fetch(self.scenario.durability, self.mutant);
+        let Some(fetch) = request else { return };
         let leader = fetch.to;
-        let answer = state.node_mut(at(leader)).answer(fetch, now, self.mutant);
-        let Some(mut answer) = answer else { return };
+        let response = state.node_mut(node_index(leader)).handle_fetch(fetch, now, self.mutant);
+        let Some(mut response) = response else { return };
         // What this very request has let move is in its answer.
         self.acknowledge(state);
-        answer.watermark = state.node(leader).disk.watermark;
-        if let Some(plan) = state.node_mut(from).take(answer, now, self.mutant) {
-            state.past.was_cut = true;
-            state.past.was_committed_cut |= plan.is_committed;
+        response.high_watermark = state.node(leader).disk.high_watermark;
+        if let Some(plan) =
+            state.node_mut(follower).handle_fetch_response(response, now, self.mutant)
+        {
+            state.history.was_truncated = true;
+            state.history.was_committed_truncated |= plan.is_committed;
         }
     }
 
     /// `broker/src/replication/isr.rs`.
-    fn propose(&self, state: &mut State, at: usize) {
+    fn propose(&self, state: &mut State, idx: usize) {
         let now = state.now();
-        let node = state.node_mut(at);
+        let node = state.node_mut(idx);
         let Some(proposal) = node.propose(now) else { return };
-        let is_in_sync = |id| node.known.as_ref().is_some_and(|it| it.place.isr.contains(id));
+        let is_in_sync =
+            |id| node.metadata.as_ref().is_some_and(|it| it.partition.isr.contains(id));
         let grows = proposal.isr.iter().any(|(id, _)| !is_in_sync(id));
-        if grows && self.mutant == Some(Mutant::NeverGrows) {
+        if grows && self.mutant == Some(Mutant::NeverExpandsIsr) {
             return;
         }
         let broker_epoch = node.process.as_ref().expect("it runs").epoch;
@@ -156,174 +162,182 @@ impl Replication {
             partition_epoch: proposal.partition_epoch,
             isr: proposal.isr,
         };
-        state.asked.push(Asked { leader, broker_epoch, request, is_awaited: true });
+        state.proposals.push(InFlightProposal { leader, broker_epoch, request, is_awaited: true });
     }
 
     /// The controller compares and sets; the leader hears of it, if it still waits.
-    fn answer_proposal(&self, state: &mut State, which: usize) {
-        let Asked { leader, mut broker_epoch, mut request, .. } = state.asked[which].clone();
+    fn handle_proposal(&self, state: &mut State, proposal_idx: usize) {
+        let InFlightProposal { leader, mut broker_epoch, mut request, .. } =
+            state.proposals[proposal_idx].clone();
         if self.mutant == Some(Mutant::IgnoresBrokerEpochs) {
             broker_epoch = state.metadata.broker(leader).epoch;
-            let present = |id| state.metadata.broker(id).epoch;
-            request.isr.iter_mut().for_each(|(id, epoch)| *epoch = present(*id));
+            let current_epoch = |id| state.metadata.broker(id).epoch;
+            request.isr.iter_mut().for_each(|(id, epoch)| *epoch = current_epoch(*id));
         }
         if self.mutant == Some(Mutant::IgnoresPartitionEpochs) {
-            request.partition_epoch = state.metadata.place.partition_epoch;
+            request.partition_epoch = state.metadata.partition.partition_epoch;
         }
         let alter = |c: Controller<'_>| c.alter_partitions(leader, broker_epoch, vec![request]);
         let reply = state.metadata.decide(&self.settings, self.mutant, alter);
-        let is_taken = reply.is_ok_and(|reply| match &reply[0].1 {
+        let is_accepted = reply.is_ok_and(|reply| match &reply[0].1 {
             Ok(_) => true,
             Err(error) => {
-                error.is_made() && self.mutant != Some(Mutant::TakesAnotherLeaderForRefusal)
+                error.was_applied() && self.mutant != Some(Mutant::TreatsLeaderChangeAsRejection)
             }
         });
-        self.tell_leader(state, which, Some(is_taken));
-        state.asked.remove(which);
+        self.notify_leader(state, proposal_idx, Some(is_accepted));
+        state.proposals.remove(proposal_idx);
     }
 
-    fn tell_leader(&self, state: &mut State, which: usize, answer: Option<bool>) {
+    fn notify_leader(&self, state: &mut State, proposal_idx: usize, response: Option<bool>) {
         let now = state.now();
-        let Asked { leader, is_awaited, .. } = &mut state.asked[which];
+        let InFlightProposal { leader, is_awaited, .. } = &mut state.proposals[proposal_idx];
         let leader = *leader;
         if std::mem::take(is_awaited) {
-            state.node_mut(at(leader)).told(answer, now, self.mutant);
+            state.node_mut(node_index(leader)).on_proposal_result(response, now, self.mutant);
         }
     }
 
-    fn start(&self, state: &mut State, at: usize) {
-        let node = &state.nodes[at];
+    fn start(&self, state: &mut State, idx: usize) {
+        let node = &state.nodes[idx];
         let epoch = state.metadata.register(node, &self.settings, self.mutant);
-        if node.is_suspect && !self.scenario.loses_the_newest() {
+        if node.may_have_lost_records && !self.scenario.may_lose_unflushed() {
             // From now on another machine may lose power, as soon as all have flushed.
-            (0..BROKERS).for_each(|at| state.node_mut(at).disk.flush());
+            (0..BROKERS).for_each(|idx| state.node_mut(idx).disk.flush());
         }
-        let node = state.node_mut(at);
-        node.is_suspect = false;
+        let node = state.node_mut(idx);
+        node.may_have_lost_records = false;
         node.start(epoch);
-        if let Some(old) = node.known.take() {
-            node.follow(old, self.mutant);
+        if let Some(old) = node.metadata.take() {
+            node.apply_metadata(old, self.mutant);
         }
     }
 
     /// `broker/src/controller_client/broker_lifecycle.rs` and `requests.rs`.
-    fn beat(&self, state: &mut State, at: usize) {
-        let is_caught_up = state.is_caught_up(at);
-        let node = &state.nodes[at];
+    fn send_heartbeat(&self, state: &mut State, idx: usize) {
+        let is_caught_up = state.is_caught_up(idx);
+        let node = &state.nodes[idx];
         let Some(process) = &node.process else { return };
         let (id, epoch, want_shut_down) = (node.id, process.epoch, process.is_stopping);
         let heartbeat = Heartbeat { id, epoch, want_fence: false, want_shut_down, is_caught_up };
-        let before = state.metadata.place.clone();
-        let beat = |c: Controller<'_>| c.heartbeat(heartbeat);
-        let reply = state.metadata.decide(&self.settings, self.mutant, beat);
+        let before = state.metadata.partition.clone();
+        let on_heartbeat = |c: Controller<'_>| c.heartbeat(heartbeat);
+        let reply = state.metadata.decide(&self.settings, self.mutant, on_heartbeat);
         if reply.expect("its registration is the newest").should_shut_down {
-            state.node_mut(at).close(self.mutant);
+            state.node_mut(idx).close(self.mutant);
         }
-        let leader = state.metadata.place.leader;
-        state.past.was_eligible_elected |=
+        let leader = state.metadata.partition.leader;
+        state.history.was_elr_elected |=
             leader != before.leader && leader.is_some_and(|id| before.elr.contains(&id));
     }
 
-    fn elect(&self, state: &mut State, election: Election) {
+    fn elect(&self, state: &mut State, election: ElectionType) {
         let elect = |c: Controller<'_>| c.elect_leaders(election, None);
         state.metadata.decide(&self.settings, self.mutant, elect);
     }
 
     /// Leaders move their watermarks, tell them, and acknowledge what is below.
     fn acknowledge(&self, state: &mut State) {
-        for at in 0..BROKERS {
-            if state.nodes[at].leads().is_none() {
+        for idx in 0..BROKERS {
+            if state.nodes[idx].leader_state().is_none() {
                 continue;
             }
-            let done = state.node_mut(at).advance(self.scenario.durability, self.mutant);
-            let node = &state.nodes[at];
-            if self.tells_watermark(node) {
-                state.past.told = state.past.told.max(node.disk.watermark);
+            let acked_offsets =
+                state.node_mut(idx).advance_high_watermark(self.scenario.durability, self.mutant);
+            let node = &state.nodes[idx];
+            if self.exposes_watermark(node) {
+                state.history.exposed_watermark =
+                    state.history.exposed_watermark.max(node.disk.high_watermark);
             }
             let broker_epoch = node.process.as_ref().expect("it leads").epoch;
-            let acker = (node.leads_in().expect("it leads"), node.id, broker_epoch);
-            for offset in done {
+            let acker = (node.leader_epoch().expect("it leads"), node.id, broker_epoch);
+            for offset in acked_offsets {
                 let entry = *node.disk.get(offset).expect("it has what it acknowledges");
                 let copies = state.nodes.iter().filter(|it| it.disk.get(offset) == Some(&entry));
-                state.past.was_thin |= copies.count() < MIN_ISR;
-                state.past.acked.push((offset, entry));
-                state.past.acked.sort();
-                if !state.past.ackers.contains(&acker) {
-                    state.past.ackers.push(acker);
-                    state.past.ackers.sort();
+                state.history.was_under_replicated |= copies.count() < MIN_ISR;
+                state.history.acked.push((offset, entry));
+                state.history.acked.sort();
+                if !state.history.ackers.contains(&acker) {
+                    state.history.ackers.push(acker);
+                    state.history.ackers.sort();
                 }
             }
         }
     }
 
     /// What was acknowledged and is on the disk of everybody who may be elected.
-    fn note_what_is_flushed(&self, state: &mut State) {
-        if !self.scenario.loses_the_newest() {
+    fn record_flushed(&self, state: &mut State) {
+        if !self.scenario.may_lose_unflushed() {
             return;
         }
-        let place = &state.metadata.place;
-        let standing = || place.isr.iter().chain(&place.elr).map(|id| &state.node(*id).disk);
+        let partition = &state.metadata.partition;
+        let electable_disks =
+            || partition.isr.iter().chain(&partition.elr).map(|id| &state.node(*id).disk);
         let is_flushed = |(offset, entry): &(Offset, Entry)| {
-            let mut disks = standing();
+            let mut disks = electable_disks();
             disks.all(|disk| disk.get(*offset) == Some(entry) && index(*offset) < disk.flushed)
         };
-        let known = &state.past.flushed;
-        let now = state.past.acked.iter().filter(|it| is_flushed(it) && !known.contains(it));
-        let now: Vec<_> = now.copied().collect();
-        state.past.flushed.extend(now);
-        state.past.flushed.sort();
+        let recorded = &state.history.flushed;
+        let newly_flushed =
+            state.history.acked.iter().filter(|it| is_flushed(it) && !recorded.contains(it));
+        let newly_flushed: Vec<_> = newly_flushed.copied().collect();
+        state.history.flushed.extend(newly_flushed);
+        state.history.flushed.sort();
     }
 
     /// Whether consumers are told the watermark of a leader (KIP-207).
-    pub(crate) fn tells_watermark(&self, leader: &Node) -> bool {
-        leader.knows_watermark() || self.mutant == Some(Mutant::TellsEarly)
+    pub(crate) fn exposes_watermark(&self, leader: &Node) -> bool {
+        leader.knows_high_watermark() || self.mutant == Some(Mutant::ExposesWatermarkEarly)
     }
 
     /// Metadata that can make no difference later than now are followed now: those that leave a follower its
     /// leader and epoch, and those that come when nobody leads in its epoch any more. It could have done
     /// nothing with older ones.
-    fn follow_at_once(&self, state: &mut State) {
-        for at in 0..BROKERS {
-            let node = &state.nodes[at];
-            let next = &state.metadata.place;
+    fn apply_metadata_eagerly(&self, state: &mut State) {
+        for idx in 0..BROKERS {
+            let node = &state.nodes[idx];
+            let next = &state.metadata.partition;
             let Some(process) = &node.process else { continue };
-            if node.leads().is_some() || next.leader == Some(node.id) || state.is_caught_up(at) {
+            if node.leader_state().is_some()
+                || next.leader == Some(node.id)
+                || state.is_caught_up(idx)
+            {
                 continue;
             }
-            let is_free = process.place.as_ref().is_none_or(|place| {
-                let leads = |node: &Arc<Node>| node.leads_in() == Some(place.leader_epoch);
-                place.leader_epoch == next.leader_epoch || !state.nodes.iter().any(leads)
+            let is_order_irrelevant = process.partition.as_ref().is_none_or(|partition| {
+                let leads = |node: &Arc<Node>| node.leader_epoch() == Some(partition.leader_epoch);
+                partition.leader_epoch == next.leader_epoch || !state.nodes.iter().any(leads)
             });
-            if is_free {
-                let known = state.metadata.known(node.id);
-                state.node_mut(at).follow(known, self.mutant);
+            if is_order_irrelevant {
+                let metadata = state.metadata.view_for(node.id);
+                state.node_mut(idx).apply_metadata(metadata, self.mutant);
             }
         }
     }
 
     /// States that differ in nothing that matters are one.
-    fn forget_what_has_no_effect(&self, state: &mut State) {
-        let State { metadata, nodes, asked, late, left, .. } = state;
-        let may_be_late = matches!(
+    fn normalize(&self, state: &mut State) {
+        let State { metadata, nodes, proposals, delayed_fetches, budget, .. } = state;
+        let keeps_stale = matches!(
             self.mutant,
             Some(Mutant::IgnoresPartitionEpochs | Mutant::IgnoresBrokerEpochs)
         );
-        asked.retain_mut(|it| {
-            let process = nodes[at(it.leader)].process.as_ref();
+        proposals.retain_mut(|it| {
+            let process = nodes[node_index(it.leader)].process.as_ref();
             it.is_awaited &= process.is_some_and(|process| process.epoch == it.broker_epoch);
             // Epochs only grow: it is refused whenever it comes.
-            let is_refused = it.request.partition_epoch < metadata.place.partition_epoch
+            let is_stale = it.request.partition_epoch < metadata.partition.partition_epoch
                 || it.broker_epoch < metadata.broker(it.leader).epoch;
-            it.is_awaited || may_be_late || !is_refused
+            it.is_awaited || keeps_stale || !is_stale
         });
-        late.retain(|fetch| {
-            let leads = |node: &Arc<Node>| node.leads_in() == Some(fetch.leader_epoch);
-            fetch.leader_epoch == metadata.place.leader_epoch || nodes.iter().any(leads)
+        delayed_fetches.retain(|fetch| {
+            let leads = |node: &Arc<Node>| node.leader_epoch() == Some(fetch.leader_epoch);
+            fetch.leader_epoch == metadata.partition.leader_epoch || nodes.iter().any(leads)
         });
-        let is_lost_no_more = left.power_losses + left.outages == 0
+        let cannot_lose_power = budget.power_losses + budget.outages == 0
             && self.scenario.durability == Durability::Replicated;
-        if is_lost_no_more && nodes.iter().any(|node| node.disk.flushed < node.disk.log.len()) {
-            (0..BROKERS).for_each(|at| state.node_mut(at).disk.flush());
+        if cannot_lose_power && nodes.iter().any(|node| node.disk.flushed < node.disk.log.len()) {
+            (0..BROKERS).for_each(|idx| state.node_mut(idx).disk.flush());
         }
     }
 }

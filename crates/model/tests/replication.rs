@@ -7,31 +7,36 @@ use std::collections::BTreeSet;
 use model::{Mutant, Replication, SCENARIOS, counter_example, search};
 use stateright::{Expectation, Model};
 
-fn names_of(expected: &Expectation) -> BTreeSet<&'static str> {
+fn property_names(expected: &Expectation) -> BTreeSet<&'static str> {
     let properties = Replication::new(SCENARIOS[0], None).properties();
-    let chosen = properties.iter().filter(|property| property.expectation == *expected);
-    chosen.map(|property| property.name).collect()
+    let matching = properties.iter().filter(|property| property.expectation == *expected);
+    matching.map(|property| property.name).collect()
 }
 
 #[test]
-fn every_order_of_events_is_safe_and_heals() {
-    let mut happened = BTreeSet::new();
+fn every_interleaving_is_safe_and_recovers() {
+    let mut covered = BTreeSet::new();
     for scenario in SCENARIOS {
-        let seen = search(scenario).unwrap_or_else(|broken| panic!("{scenario:?}: {broken:#?}"));
-        println!("{}: {} states, {} transitions", scenario.name, seen.states, seen.transitions);
-        happened.extend(seen.sometimes);
+        let stats =
+            search(scenario).unwrap_or_else(|violation| panic!("{scenario:?}: {violation:#?}"));
+        println!("{}: {} states, {} transitions", scenario.name, stats.states, stats.transitions);
+        covered.extend(stats.sometimes);
     }
-    assert_eq!(happened, names_of(&Expectation::Sometimes), "what is not seen proves nothing");
+    assert_eq!(covered, property_names(&Expectation::Sometimes), "what is not seen proves nothing");
 }
 
 #[test]
-fn every_mutant_breaks_the_property_that_is_named() {
+fn every_mutant_violates_its_expected_property() {
     for (mutant, property, name) in Mutant::ALL {
         let scenario = SCENARIOS.iter().find(|it| it.name == name).expect("it is listed");
         let history = counter_example(scenario, mutant, property);
         let history = history.unwrap_or_else(|| panic!("{mutant:?} goes unnoticed: {property}"));
         println!("{mutant:?}: not \"{property}\" after {history:?}");
     }
-    let caught: BTreeSet<_> = Mutant::ALL.iter().map(|(_, property, _)| *property).collect();
-    assert_eq!(caught, names_of(&Expectation::Always), "what nothing breaks proves nothing");
+    let violated: BTreeSet<_> = Mutant::ALL.iter().map(|(_, property, _)| *property).collect();
+    assert_eq!(
+        violated,
+        property_names(&Expectation::Always),
+        "what nothing breaks proves nothing"
+    );
 }

@@ -85,9 +85,9 @@ impl<'a> Search<'a> {
         Ok(())
     }
 
-    fn captures(&self, whole: Range<usize>) -> Captures {
+    fn captures(&self, matched: Range<usize>) -> Captures {
         let groups = (1..=self.matcher.group_count).map(|it| self.group(it));
-        [Some(whole)].into_iter().chain(groups).collect()
+        [Some(matched)].into_iter().chain(groups).collect()
     }
 
     fn group(&self, group: usize) -> Option<Range<usize>> {
@@ -149,20 +149,20 @@ impl<'a> Search<'a> {
         next: usize,
         position: usize,
     ) -> Result<Option<(usize, usize)>> {
-        let continued = |end: Option<usize>| Ok(end.map(|it| (next, it)));
+        let continue_at = |end: Option<usize>| Ok(end.map(|it| (next, it)));
         match *instruction {
             Instruction::Accept => return Ok(None),
             Instruction::Jump(address) => return Ok(Some((address, position))),
-            Instruction::Character(ref set) => return continued(self.advance(set, position)),
+            Instruction::Character(ref set) => return continue_at(self.advance(set, position)),
             Instruction::Run(ref set, repeat) => {
-                return continued(self.advance_greedily(set, repeat, next, position)?);
+                return continue_at(self.advance_greedily(set, repeat, next, position)?);
             }
             Instruction::Assert(assertion) => {
                 let (before, after) = self.text.split_at(position);
-                return continued(holds(assertion, before, after).then_some(position));
+                return continue_at(assertion_holds(assertion, before, after).then_some(position));
             }
             Instruction::Backreference(group, folding) => {
-                return continued(self.advance_by_group(group, folding, position)?);
+                return continue_at(self.advance_by_group(group, folding, position)?);
             }
             Instruction::Isolated { kind, exit } => {
                 return Ok(self.run_isolated(kind, next, position)?.map(|it| (exit, it)));
@@ -194,7 +194,7 @@ impl<'a> Search<'a> {
                 }
             }
         }
-        continued(Some(position))
+        continue_at(Some(position))
     }
 
     fn advance(&self, set: &Set, position: usize) -> Option<usize> {
@@ -278,7 +278,7 @@ impl<'a> Search<'a> {
     }
 }
 
-fn holds(assertion: Assertion, before: &str, after: &str) -> bool {
+fn assertion_holds(assertion: Assertion, before: &str, after: &str) -> bool {
     let terminators = |is_unix| match is_unix {
         true => &['\n'][..],
         false => &['\n', '\r', '\u{85}', '\u{2028}', '\u{2029}'][..],

@@ -5,16 +5,16 @@ use crate::{Captures, Error, Matcher, Result};
 impl Matcher {
     /// Replaces each match, as `String.replaceAll` does. An empty match may follow another one directly.
     pub fn replace_all(&self, text: &str, replacement: &str, steps: &mut usize) -> Result<String> {
-        let (mut out, mut copied, mut from) = (String::new(), 0, 0);
+        let (mut out, mut copied_to, mut from) = (String::new(), 0, 0);
         while let Some(captures) = self.find_from(text, from, steps)? {
-            let whole = captures[0].clone().expect("a match has a range");
+            let matched = captures[0].clone().expect("a match has a range");
             let expanded = self.expand(replacement, text, &captures)?;
             *steps = steps.saturating_sub(replacement.len() + expanded.len());
-            out += &text[copied..whole.start];
+            out += &text[copied_to..matched.start];
             out += &expanded;
-            (copied, from) = (whole.end, whole.end + usize::from(whole.is_empty()));
+            (copied_to, from) = (matched.end, matched.end + usize::from(matched.is_empty()));
         }
-        Ok(out + &text[copied..])
+        Ok(out + &text[copied_to..])
     }
 
     fn expand(&self, replacement: &str, text: &str, captures: &Captures) -> Result<String> {

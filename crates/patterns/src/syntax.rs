@@ -83,7 +83,7 @@ impl Node {
             Self::Alternatives(parts) => parts
                 .iter()
                 .map(Self::lengths)
-                .fold((UNBOUNDED, 0), |all, it| (all.0.min(it.0), all.1.max(it.1))),
+                .fold((UNBOUNDED, 0), |bounds, it| (bounds.0.min(it.0), bounds.1.max(it.1))),
             Self::Repeat(repeat, body) => {
                 let (min, max) = body.lengths();
                 (min.saturating_mul(repeat.min), max.saturating_mul(repeat.max))

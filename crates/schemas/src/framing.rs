@@ -74,7 +74,7 @@ impl<'a> Payload<'a> {
 /// When there is no schema id.
 #[inline]
 pub fn split<'a>(data: &'a [u8], header: Option<&'a [u8]>) -> Result<(SchemaId, Payload<'a>)> {
-    let found = match header.unwrap_or(data) {
+    let parsed = match header.unwrap_or(data) {
         [0, rest @ ..] => rest
             .split_first_chunk()
             .map(|(id, rest)| (SchemaId::Number(i32::from_be_bytes(*id)), rest)),
@@ -83,7 +83,7 @@ pub fn split<'a>(data: &'a [u8], header: Option<&'a [u8]>) -> Result<(SchemaId, 
         }
         _ => None,
     };
-    match (found, header) {
+    match (parsed, header) {
         (Some((id, rest)), Some(_)) => Ok((id, Payload { indexes: Some(rest), data })),
         (Some((id, rest)), None) => Ok((id, Payload { indexes: None, data: rest })),
         (None, Some(_)) => bail!("the schema id header is malformed"),

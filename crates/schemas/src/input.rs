@@ -53,7 +53,7 @@ impl<'a> Input<'a> {
 
     /// Bytes that follow their zigzag-encoded length.
     #[inline]
-    pub(crate) fn sized(&mut self) -> Result<&'a [u8]> {
+    pub(crate) fn length_prefixed(&mut self) -> Result<&'a [u8]> {
         let size = self.size()?;
         self.take(size)
     }

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::checks;
 use crate::faults::{FaultKind, tiers};
-use crate::storm::Outcome;
+use crate::runner::Outcome;
 
 /// One run, as a line of the campaign's file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -25,13 +25,15 @@ pub struct Trial {
     /// Records that were acknowledged.
     pub acked: u64,
     /// Whether it had enough in it to count.
-    pub counts: bool,
+    #[serde(rename = "counts")]
+    pub is_significant: bool,
     /// How often each kind of fault struck.
     pub faults: BTreeMap<String, u64>,
     /// How often each property was evaluated.
     pub evaluated: BTreeMap<String, u64>,
     /// What is broken, and how.
-    pub broken: Vec<String>,
+    #[serde(rename = "broken")]
+    pub violations: Vec<String>,
 }
 
 impl Trial {
@@ -47,16 +49,22 @@ impl Trial {
             hash: format!("{:016x}", outcome.trace.hash()),
             elapsed_ms: u64::try_from(outcome.elapsed.as_millis()).unwrap_or(u64::MAX),
             acked: outcome.acked,
-            counts: outcome.counts(),
+            is_significant: outcome.is_significant(),
             faults: owned(&outcome.faults),
             evaluated: owned(&outcome.evaluated),
-            broken: outcome.broken.iter().map(|(name, why)| format!("{name}: {why}")).collect(),
+            violations: outcome
+                .violations
+                .iter()
+                .map(|(name, message)| format!("{name}: {message}"))
+                .collect(),
         }
     }
 
     /// Whether it broke `property`.
-    pub fn breaks(&self, property: &str) -> bool {
-        self.broken.iter().any(|why| why.split_once(':').is_some_and(|(name, _)| name == property))
+    pub fn violates(&self, property: &str) -> bool {
+        self.violations
+            .iter()
+            .any(|message| message.split_once(':').is_some_and(|(name, _)| name == property))
     }
 }
 
@@ -72,19 +80,19 @@ pub struct Totals {
     /// How often each property was evaluated, in runs that count.
     pub evaluated: BTreeMap<String, u64>,
     /// The seeds in which something is broken.
-    pub broken: Vec<u64>,
+    pub failed_seeds: Vec<u64>,
 }
 
 impl Totals {
     /// Adds up trials with so many brokers.
-    pub fn of(trials: &[Trial], brokers: usize) -> Self {
+    pub fn from_trials(trials: &[Trial], brokers: usize) -> Self {
         Self::with_checks(trials, brokers, &checks::ALL)
     }
 
     /// Adds up the trials of a workload that has these properties.
     pub fn with_checks(trials: &[Trial], brokers: usize, checks: &[checks::Check]) -> Self {
         let mut totals = Self::default();
-        for kind in FaultKind::of(brokers) {
+        for kind in FaultKind::applicable(brokers) {
             totals.faults.insert(kind.name().to_owned(), 0);
         }
         for check in checks {
@@ -92,10 +100,10 @@ impl Totals {
         }
         for trial in trials {
             // A broken property is one whether or not the run was long enough.
-            if !trial.broken.is_empty() {
-                totals.broken.push(trial.seed);
+            if !trial.violations.is_empty() {
+                totals.failed_seeds.push(trial.seed);
             }
-            if !trial.counts {
+            if !trial.is_significant {
                 totals.trials.1 += 1;
                 continue;
             }
@@ -112,8 +120,8 @@ impl Totals {
     }
 
     /// It is about the bucket: then it proves nothing, either, unless faults have met each step there.
-    pub fn expect_mishaps(&mut self) {
-        for name in tiers::MISHAPS {
+    pub fn expect_bucket_faults(&mut self) {
+        for name in tiers::BUCKET_FAULTS {
             self.faults.entry(name.to_owned()).or_default();
         }
     }
@@ -127,13 +135,13 @@ impl Totals {
 
     /// Why the campaign proves nothing, or what it disproved; empty if all is well.
     pub fn failures(&self) -> Vec<String> {
-        let never = |counts: &BTreeMap<String, u64>, what: &str| -> Vec<String> {
+        let missing = |counts: &BTreeMap<String, u64>, verb: &str| -> Vec<String> {
             let zero = counts.iter().filter(|(_, count)| **count == 0);
-            zero.map(|(name, _)| format!("{name} was never {what}")).collect()
+            zero.map(|(name, _)| format!("{name} was never {verb}")).collect()
         };
-        let mut failures = never(&self.faults, "struck");
-        failures.extend(never(&self.evaluated, "evaluated"));
-        failures.extend(self.broken.iter().map(|seed| format!("seed {seed} is broken")));
+        let mut failures = missing(&self.faults, "struck");
+        failures.extend(missing(&self.evaluated, "evaluated"));
+        failures.extend(self.failed_seeds.iter().map(|seed| format!("seed {seed} is broken")));
         failures
     }
 }
@@ -152,37 +160,38 @@ mod tests {
             hash: "0".to_owned(),
             elapsed_ms: 10_000,
             acked: 200,
-            counts: true,
+            is_significant: true,
             faults: names.collect(),
             evaluated: checks.collect(),
-            broken: Vec::new(),
+            violations: Vec::new(),
         }
     }
 
     #[test]
     fn a_campaign_without_a_fault_or_an_evaluation_fails() {
-        assert_eq!(Totals::of(&[trial(1)], 3).failures(), [""; 0]);
-        let mut without = trial(1);
-        without.faults.remove("pause");
-        without.evaluated.insert("recovers".to_owned(), 0);
-        let failures = Totals::of(&[without], 3).failures();
+        assert_eq!(Totals::from_trials(&[trial(1)], 3).failures(), [""; 0]);
+        let mut incomplete = trial(1);
+        incomplete.faults.remove("pause");
+        incomplete.evaluated.insert("recovers".to_owned(), 0);
+        let failures = Totals::from_trials(&[incomplete], 3).failures();
         assert_eq!(failures, ["pause was never struck", "recovers was never evaluated"]);
     }
 
     #[test]
-    fn a_campaign_about_the_bucket_fails_if_a_step_was_never_met() {
+    fn bucket_campaign_fails_if_a_tiered_storage_fault_never_occurred() {
         let mut trial = trial(1);
-        trial.faults.extend(tiers::MISHAPS.map(|name| (name.to_owned(), 1)));
+        trial.faults.extend(tiers::BUCKET_FAULTS.map(|name| (name.to_owned(), 1)));
         trial.faults.remove("crash_in_commit");
-        let mut totals = Totals::of(&[trial], 3);
-        totals.expect_mishaps();
+        let mut totals = Totals::from_trials(&[trial], 3);
+        totals.expect_bucket_faults();
         assert_eq!(totals.failures(), ["crash_in_commit was never struck"]);
     }
 
     #[test]
-    fn a_broken_run_fails_the_campaign_even_if_it_does_not_count() {
-        let broken = Trial { counts: false, broken: vec!["x: y".to_owned()], ..trial(7) };
-        let totals = Totals::of(&[trial(1), broken], 3);
+    fn violation_fails_the_campaign_even_in_an_insignificant_run() {
+        let failed =
+            Trial { is_significant: false, violations: vec!["x: y".to_owned()], ..trial(7) };
+        let totals = Totals::from_trials(&[trial(1), failed], 3);
         assert_eq!(totals.failures(), ["seed 7 is broken"]);
         assert_eq!((totals.trials, totals.acked), ((1, 1), 200));
     }

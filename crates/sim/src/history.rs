@@ -12,7 +12,7 @@ use crate::checks::queues::{Job, JobEvent};
 use crate::txn_history::TxnEvent;
 
 /// The most events of one history; a run that has more is too long to be read by anyone.
-const EVENTS_MAX: usize = 4_000_000;
+const MAX_EVENTS: usize = 4_000_000;
 
 /// A partition as a client names it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -45,7 +45,7 @@ pub struct CommitId(pub u64);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
     /// A member of the group workload reports its partitions.
-    Holds(crate::checks::groups::Holding),
+    GroupOwnership(crate::checks::groups::Ownership),
     /// The group workload ends at this virtual time.
     GroupsEnd(Duration),
     /// An event of the queue workload.
@@ -55,7 +55,7 @@ pub enum Event {
     /// An event of the recovery workload.
     Recovery(crate::checks::recovery::RecoveryEvent),
     /// Clients are going to write here, whether or not they are ever able to.
-    Wanted {
+    ProduceTarget {
         /// Where.
         partition: Partition,
     },
@@ -90,23 +90,23 @@ pub enum Event {
         record: RecordId,
     },
     /// A consumer was served bytes that are no records.
-    Damaged {
+    CorruptRead {
         /// Where.
         partition: Partition,
         /// What is wrong with them.
-        why: String,
+        reason: String,
     },
     /// A client was told the high watermark.
     Watermark {
         /// Of which partition.
         partition: Partition,
         /// When it asked.
-        asked: Moment,
+        requested_at: Moment,
         /// The offset after the last record that consumers may see.
         offset: i64,
     },
     /// A member asks for a position to be kept. It may be kept from now on.
-    CommitAsked {
+    CommitRequested {
         /// Names this attempt.
         commit: CommitId,
         /// Whose position.
@@ -122,18 +122,18 @@ pub enum Event {
         commit: CommitId,
     },
     /// The broker said that the position is not kept.
-    CommitRefused {
+    CommitRejected {
         /// Which attempt.
         commit: CommitId,
     },
     /// A client was told a group's position.
-    PositionRead {
+    OffsetFetched {
         /// Whose.
         group: String,
         /// In which partition.
         partition: Partition,
         /// When it asked.
-        asked: Moment,
+        requested_at: Moment,
         /// The position, if there is one.
         offset: Option<i64>,
     },
@@ -161,7 +161,7 @@ pub enum Event {
     /// All faults are over. From here on the system must serve.
     Healed,
     /// Who had a partition and who was in sync at the end, after as long as that may take.
-    Placed {
+    ReplicaState {
         /// Which partition.
         partition: Partition,
         /// The brokers that have a replica.
@@ -170,21 +170,21 @@ pub enum Event {
         in_sync: Vec<i32>,
     },
     /// What was left at the end of what people had done to the cluster, after as long as that may take.
-    LeftBehind {
+    MaintenanceLeftovers {
         /// In words; nothing if all is as the settings say.
-        what: Vec<String>,
+        items: Vec<String>,
     },
     /// What the bucket held at the end, after as long as brokers may take to tidy up.
-    Stored {
+    BucketState {
         /// Whose objects: a partition's, by its topic's id.
-        folder: String,
+        dir: String,
         /// Those that nothing names.
-        unnamed: Vec<String>,
+        orphans: Vec<String>,
         /// Offsets, and objects that are named and not there as they were written.
         missing: Vec<String>,
     },
     /// What one broker's disk held of a partition at the end, when nobody wrote any more.
-    Copy {
+    ReplicaLog {
         /// Of which partition.
         partition: Partition,
         /// Whose disk.
@@ -226,7 +226,7 @@ impl History {
 
     /// Adds what happened just now.
     pub fn record(&mut self, event: Event) {
-        assert!(self.events.len() < EVENTS_MAX, "a history has at most {EVENTS_MAX} events");
+        assert!(self.events.len() < MAX_EVENTS, "a history has at most {MAX_EVENTS} events");
         self.events.push(event);
     }
 
@@ -237,7 +237,7 @@ impl History {
 
     /// All events with their moments, in order.
     pub fn events(&self) -> impl Iterator<Item = (Moment, &Event)> {
-        self.events.iter().enumerate().map(|(at, event)| (Moment(at), event))
+        self.events.iter().enumerate().map(|(index, event)| (Moment(index), event))
     }
 
     /// What each partition holds at the end; the last reading counts.
@@ -253,7 +253,7 @@ impl History {
 
     /// The topics that may have lost something: they do not wait for the disk, and there was a power
     /// loss. Without one they are held to what all others are.
-    pub fn lossy(&self) -> BTreeSet<&str> {
+    pub fn lossy_topics(&self) -> BTreeSet<&str> {
         if !self.events.iter().any(|event| matches!(event, Event::PowerLost { .. })) {
             return BTreeSet::new();
         }
@@ -269,8 +269,8 @@ impl History {
         if self.events.iter().any(|event| matches!(event, Event::Transaction(_))) {
             return crate::txn_history::all_workers_commit(self.events[since.0..].iter());
         }
-        let mut wanted = self.events.iter().filter_map(|event| match event {
-            Event::Wanted { partition } | Event::Sent { partition, .. } => Some(partition),
+        let mut targets = self.events.iter().filter_map(|event| match event {
+            Event::ProduceTarget { partition } | Event::Sent { partition, .. } => Some(partition),
             _ => None,
         });
         let served = self.events[since.0..].iter().filter_map(|event| match event {
@@ -278,13 +278,13 @@ impl History {
             _ => None,
         });
         let served: BTreeSet<&Partition> = served.collect();
-        wanted.all(|partition| served.contains(partition))
+        targets.all(|partition| served.contains(partition))
     }
 
     /// How many records, or heartbeats of the group workload, were acknowledged.
     pub fn acked(&self) -> u64 {
         let records = self.events.iter().map(|event| match event {
-            Event::Acked { .. } | Event::Holds(_) | Event::Job(_, JobEvent::Produced) => 1,
+            Event::Acked { .. } | Event::GroupOwnership(_) | Event::Job(_, JobEvent::Produced) => 1,
             Event::Transaction(TxnEvent::Committed(_)) => {
                 crate::txn_history::RECORDS_PER_TRANSACTION
             }

@@ -23,5 +23,5 @@ pub mod klamm;
 pub mod oracle;
 pub mod panics;
 pub mod results;
-pub mod storm;
+pub mod runner;
 pub mod txn_history;

@@ -6,63 +6,68 @@ use crate::history::{CommitId, Event, History, Moment, Partition};
 
 /// One attempt to commit a position.
 #[derive(Clone, Debug)]
-struct Attempt {
+struct CommitAttempt {
     offset: i64,
-    asked: Moment,
+    requested_at: Moment,
     /// When it was acknowledged or refused; it may still happen while it is neither.
-    acked: Option<Moment>,
-    refused: bool,
+    acked_at: Option<Moment>,
+    is_rejected: bool,
 }
 
 /// The attempts of all groups.
 #[derive(Debug, Default)]
-pub struct Positions<'a> {
-    attempts: BTreeMap<(&'a str, &'a Partition), Vec<Attempt>>,
+pub struct OffsetOracle<'a> {
+    attempts: BTreeMap<(&'a str, &'a Partition), Vec<CommitAttempt>>,
 }
 
-impl<'a> Positions<'a> {
+impl<'a> OffsetOracle<'a> {
     /// All that was promised about positions.
-    pub fn promised(history: &'a History) -> Self {
-        let mut attempts: BTreeMap<_, Vec<Attempt>> = BTreeMap::new();
-        let mut places: BTreeMap<CommitId, ((&str, &Partition), usize)> = BTreeMap::new();
-        for (at, event) in history.events() {
+    pub fn from_history(history: &'a History) -> Self {
+        let mut attempts: BTreeMap<_, Vec<CommitAttempt>> = BTreeMap::new();
+        let mut locations: BTreeMap<CommitId, ((&str, &Partition), usize)> = BTreeMap::new();
+        for (moment, event) in history.events() {
             match event {
-                Event::CommitAsked { commit, group, partition, offset } => {
+                Event::CommitRequested { commit, group, partition, offset } => {
                     let key = (group.as_str(), partition);
-                    let of_key = attempts.entry(key).or_default();
-                    places.insert(*commit, (key, of_key.len()));
-                    let (offset, acked, refused) = (*offset, None, false);
-                    of_key.push(Attempt { offset, asked: at, acked, refused });
+                    let key_attempts = attempts.entry(key).or_default();
+                    locations.insert(*commit, (key, key_attempts.len()));
+                    let (offset, acked_at, is_rejected) = (*offset, None, false);
+                    key_attempts.push(CommitAttempt {
+                        offset,
+                        requested_at: moment,
+                        acked_at,
+                        is_rejected,
+                    });
                 }
-                Event::CommitAcked { commit } | Event::CommitRefused { commit } => {
-                    let (key, place) =
-                        places.get(commit).expect("a commit is asked before its end");
-                    let attempt = &mut attempts.get_mut(key).expect("it was put there")[*place];
+                Event::CommitAcked { commit } | Event::CommitRejected { commit } => {
+                    let (key, index) =
+                        locations.get(commit).expect("a commit is asked before its end");
+                    let attempt = &mut attempts.get_mut(key).expect("it was put there")[*index];
                     match event {
-                        Event::CommitAcked { .. } => attempt.acked = Some(at),
-                        _ => attempt.refused = true,
+                        Event::CommitAcked { .. } => attempt.acked_at = Some(moment),
+                        _ => attempt.is_rejected = true,
                     }
                 }
-                Event::Wanted { .. }
+                Event::ProduceTarget { .. }
                 | Event::Sent { .. }
                 | Event::Acked { .. }
                 | Event::Read { .. }
                 | Event::Watermark { .. }
-                | Event::PositionRead { .. }
+                | Event::OffsetFetched { .. }
                 | Event::Assigned { .. }
-                | Event::Damaged { .. }
+                | Event::CorruptRead { .. }
                 | Event::Lossy { .. }
-                | Event::Stored { .. }
+                | Event::BucketState { .. }
                 | Event::PowerLost { .. }
                 | Event::Recovery(_)
                 | Event::Transaction(_)
-                | Event::Holds(_)
+                | Event::GroupOwnership(_)
                 | Event::GroupsEnd(_)
                 | Event::Job(..)
                 | Event::Healed
-                | Event::Placed { .. }
-                | Event::LeftBehind { .. }
-                | Event::Copy { .. }
+                | Event::ReplicaState { .. }
+                | Event::MaintenanceLeftovers { .. }
+                | Event::ReplicaLog { .. }
                 | Event::Final { .. } => {}
             }
         }
@@ -78,17 +83,21 @@ impl<'a> Positions<'a> {
         &self,
         group: &str,
         partition: &Partition,
-        asked: Moment,
-        told: Moment,
+        requested_at: Moment,
+        responded_at: Moment,
     ) -> Vec<Option<i64>> {
         let attempts = self.attempts.get(&(group, partition)).map_or(&[][..], Vec::as_slice);
-        let kept = |attempt: &&Attempt| attempt.acked.is_some_and(|acked| acked < asked);
-        let newest = attempts.iter().filter(kept).map(|attempt| attempt.asked).max();
-        let may_show = |attempt: &&Attempt| {
-            let superseded = attempt.acked.is_some_and(|acked| newest.is_some_and(|n| acked < n));
-            attempt.asked < told && !attempt.refused && !superseded
+        let is_acked_before = |attempt: &&CommitAttempt| {
+            attempt.acked_at.is_some_and(|acked_at| acked_at < requested_at)
         };
-        let shown = attempts.iter().filter(may_show).map(|attempt| Some(attempt.offset));
-        shown.chain(newest.is_none().then_some(None)).collect()
+        let newest =
+            attempts.iter().filter(is_acked_before).map(|attempt| attempt.requested_at).max();
+        let is_visible = |attempt: &&CommitAttempt| {
+            let superseded =
+                attempt.acked_at.is_some_and(|acked_at| newest.is_some_and(|n| acked_at < n));
+            attempt.requested_at < responded_at && !attempt.is_rejected && !superseded
+        };
+        let visible = attempts.iter().filter(is_visible).map(|attempt| Some(attempt.offset));
+        visible.chain(newest.is_none().then_some(None)).collect()
     }
 }

@@ -5,35 +5,35 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::{self, ThreadId};
 
 /// Panics that are kept; the first few tell enough.
-const KEPT_MAX: usize = 100;
+const MAX_PANICS: usize = 100;
 
 /// Hears all panics of the process from now on.
 #[derive(Clone, Debug)]
-pub struct Panics {
-    heard: Arc<Mutex<Vec<(ThreadId, String)>>>,
+pub struct PanicRecorder {
+    recorded: Arc<Mutex<Vec<(ThreadId, String)>>>,
 }
 
-impl Panics {
+impl PanicRecorder {
     /// Begins to listen, and goes on until the process ends. Whoever listened before still does.
-    pub fn listen() -> Self {
-        let heard: Arc<Mutex<Vec<(ThreadId, String)>>> = Arc::default();
-        let kept = Arc::clone(&heard);
-        let before = panic::take_hook();
+    pub fn install() -> Self {
+        let recorded: Arc<Mutex<Vec<(ThreadId, String)>>> = Arc::default();
+        let panics = Arc::clone(&recorded);
+        let previous_hook = panic::take_hook();
         panic::set_hook(Box::new(move |panic| {
-            let mut kept = kept.lock().unwrap_or_else(PoisonError::into_inner);
-            if kept.len() < KEPT_MAX {
-                kept.push((thread::current().id(), panic.to_string().replace('\n', " ")));
+            let mut panics = panics.lock().unwrap_or_else(PoisonError::into_inner);
+            if panics.len() < MAX_PANICS {
+                panics.push((thread::current().id(), panic.to_string().replace('\n', " ")));
             }
-            drop(kept);
-            before(panic);
+            drop(panics);
+            previous_hook(panic);
         }));
-        Self { heard }
+        Self { recorded }
     }
 
     /// The panics of the calling thread since this was last asked.
-    pub fn of_this_thread(&self) -> Vec<String> {
-        let mut heard = self.heard.lock().unwrap_or_else(PoisonError::into_inner);
-        let own = heard.extract_if(.., |(thread, _)| *thread == thread::current().id());
+    pub fn take_for_this_thread(&self) -> Vec<String> {
+        let mut recorded = self.recorded.lock().unwrap_or_else(PoisonError::into_inner);
+        let own = recorded.extract_if(.., |(thread, _)| *thread == thread::current().id());
         own.map(|(_, panic)| panic).collect()
     }
 }

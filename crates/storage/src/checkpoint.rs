@@ -62,7 +62,7 @@ impl Checkpoints {
             recovery_point: *recovery_point.or(log_start.and(Some(&0)))?,
             log_start: log_start.copied().unwrap_or(0),
             high_watermark: self.high_watermarks.get(partition).copied().unwrap_or(0),
-            cleaned: self.cleaned.get(partition).copied(),
+            cleaned_offset: self.cleaned.get(partition).copied(),
         })
     }
 }
@@ -79,18 +79,19 @@ impl Writer {
         &mut self,
         disk: &dyn Disk,
         root: &Path,
-        all: &[Checkpoint],
+        checkpoints: &[Checkpoint],
     ) -> io::Result<()> {
         let mut sections: [String; 4] = Default::default();
-        for one in all {
+        for checkpoint in checkpoints {
             let offsets = [
-                one.cleaned,
-                Some(one.log_start),
-                Some(one.recovery_point),
-                Some(one.high_watermark),
+                checkpoint.cleaned_offset,
+                Some(checkpoint.log_start),
+                Some(checkpoint.recovery_point),
+                Some(checkpoint.high_watermark),
             ];
             for (lines, offset) in sections.iter_mut().zip(offsets) {
-                let (TopicPartition { topic, partition }, Some(offset)) = (&one.partition, offset)
+                let (TopicPartition { topic, partition }, Some(offset)) =
+                    (&checkpoint.partition, offset)
                 else {
                     continue;
                 };
@@ -173,11 +174,11 @@ fn parse(lines: &str) -> Option<Offsets> {
 }
 
 fn parse_line(line: &str) -> Option<(TopicPartition, Offset)> {
-    let mut words = line.split(' ');
-    let (topic, partition, offset) = (words.next()?, words.next()?, words.next()?);
+    let mut fields = line.split(' ');
+    let (topic, partition, offset) = (fields.next()?, fields.next()?, fields.next()?);
     let offset: Offset = offset.parse().ok().filter(|offset| *offset >= 0)?;
     let partition: i32 = partition.parse().ok().filter(|partition| *partition >= 0)?;
-    words.next().is_none().then(|| (TopicPartition::new(topic, partition), offset))
+    fields.next().is_none().then(|| (TopicPartition::new(topic, partition), offset))
 }
 
 #[cfg(test)]
@@ -192,7 +193,7 @@ mod tests {
             recovery_point: 300,
             log_start: 100,
             high_watermark: 299,
-            cleaned: Some(200),
+            cleaned_offset: Some(200),
         }
     }
 
@@ -228,7 +229,10 @@ mod tests {
 
     #[test]
     fn without_a_copy_only_the_cleaners_file_may_be_empty() {
-        assert_eq!(read_after(&[(COMBINED, ""), (FILES[0], "")]).unwrap().unwrap().cleaned, None);
+        assert_eq!(
+            read_after(&[(COMBINED, ""), (FILES[0], "")]).unwrap().unwrap().cleaned_offset,
+            None
+        );
         let error = read_after(&[(COMBINED, ""), (FILES[2], "")]).unwrap_err().to_string();
         assert!(error.contains(FILES[2]) && error.contains("hint: delete"), "{error}");
     }

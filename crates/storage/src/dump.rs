@@ -7,19 +7,19 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use engine::log::producers::BatchMark;
+use engine::log::producers::BatchMetadata;
 use engine::log::{EpochStart, Epochs, snapshot};
 use engine::{Offset, TopicId};
 use wire::record::{Batch, EndMarker, Header};
 use world::{Disk, File, OpenMode};
 
-use crate::segment::index::{AbortedEntry, Entry, OffsetEntry, TimeEntry, read_all};
+use crate::segment::index::{AbortedEntry, Entry, OffsetEntry, TimeEntry, read_index_file};
 use crate::segment::name;
-use crate::segment::scan::{Depth, Ending, Scan, end_marker};
+use crate::segment::scan::{Scan, ScanDepth, ScanEnd, end_marker};
 
 /// Something found in a folder.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Line {
+pub enum DumpEntry {
     /// The topic's id.
     TopicId(TopicId),
     /// The leader epochs.
@@ -64,7 +64,7 @@ pub enum Line {
         /// Its epoch.
         epoch: i16,
         /// Its last batch.
-        last: Option<BatchMark>,
+        last: Option<BatchMetadata>,
         /// Epoch of the coordinator of its last transaction; -1 if none.
         coordinator_epoch: i32,
         /// First offset of its open transaction.
@@ -83,95 +83,102 @@ pub enum Line {
 ///
 /// # Errors
 /// When a file cannot be read; what is wrong *within* files is a [`Line::Problem`].
-pub fn dump(disk: &dyn Disk, dir: &Path, each: &mut dyn FnMut(Line)) -> io::Result<()> {
+pub fn dump(disk: &dyn Disk, dir: &Path, emit: &mut dyn FnMut(DumpEntry)) -> io::Result<()> {
     let entries = disk.read_dir(dir)?;
-    let has = |file: &str| entries.iter().any(|entry| entry.name == file);
-    if has(name::PARTITION_METADATA) {
+    let has_file = |file: &str| entries.iter().any(|entry| entry.name == file);
+    if has_file(name::PARTITION_METADATA) {
         let path = dir.join(name::PARTITION_METADATA);
         let text = String::from_utf8_lossy(&disk.read(&path)?).into_owned();
-        each(match name::parse_metadata(&text) {
-            Some(topic_id) => Line::TopicId(topic_id),
-            None => problem(&path, "contains no topic id"),
+        emit(match name::parse_metadata(&text) {
+            Some(topic_id) => DumpEntry::TopicId(topic_id),
+            None => problem_entry(&path, "contains no topic id"),
         });
     }
-    if has(name::EPOCHS) {
+    if has_file(name::EPOCHS) {
         let path = dir.join(name::EPOCHS);
         let text = String::from_utf8_lossy(&disk.read(&path)?).into_owned();
-        each(match Epochs::decode(&text) {
-            Ok(epochs) => Line::Epochs(epochs.starts().to_vec()),
-            Err(error) => problem(&path, error),
+        emit(match Epochs::decode(&text) {
+            Ok(epochs) => DumpEntry::Epochs(epochs.starts().to_vec()),
+            Err(error) => problem_entry(&path, error),
         });
     }
     for entry in &entries {
         match name::parse(&entry.name) {
-            Some((base, name::LOG)) => dump_segment(disk, dir, base, each)?,
-            Some((offset, name::SNAPSHOT)) => dump_snapshot(disk, dir, offset, each)?,
+            Some((base, name::LOG)) => dump_segment(disk, dir, base, emit)?,
+            Some((offset, name::SNAPSHOT)) => dump_snapshot(disk, dir, offset, emit)?,
             _ => {}
         }
     }
     Ok(())
 }
 
-fn problem(path: &Path, problem: impl std::fmt::Display) -> Line {
-    Line::Problem { path: path.to_owned(), problem: problem.to_string() }
+fn problem_entry(path: &Path, problem: impl std::fmt::Display) -> DumpEntry {
+    DumpEntry::Problem { path: path.to_owned(), problem: problem.to_string() }
 }
 
 fn dump_segment(
     disk: &dyn Disk,
     dir: &Path,
     base: Offset,
-    each: &mut dyn FnMut(Line),
+    emit: &mut dyn FnMut(DumpEntry),
 ) -> io::Result<()> {
     let path = name::file(dir, base, name::LOG);
     let file = disk.open(&path, OpenMode::Read)?;
     let size = file.len()?;
-    each(Line::Segment { path: path.clone(), base, size });
-    let mut offsets = IndexCheck::<OffsetEntry>::open(disk, dir, base, name::INDEX, each)?;
-    let mut times = IndexCheck::<TimeEntry>::open(disk, dir, base, name::TIME_INDEX, each)?;
-    let mut scan = Scan::new(&*file, 0, size, base..Offset::MAX, Depth::Headers);
+    emit(DumpEntry::Segment { path: path.clone(), base, size });
+    let mut offsets = IndexCheck::<OffsetEntry>::open(disk, dir, base, name::INDEX, emit)?;
+    let mut times = IndexCheck::<TimeEntry>::open(disk, dir, base, name::TIME_INDEX, emit)?;
+    let mut scan = Scan::new(&*file, 0, size, base..Offset::MAX, ScanDepth::Headers);
     loop {
         match scan.step()? {
-            Ok(seen) => {
-                let (is_valid, marker) = look(&*file, seen.position, &seen.header)?;
-                each(Line::Batch {
-                    position: seen.position,
-                    header: seen.header,
+            Ok(scanned) => {
+                let (is_valid, marker) = verify_batch(&*file, scanned.position, &scanned.header)?;
+                emit(DumpEntry::Batch {
+                    position: scanned.position,
+                    header: scanned.header,
                     is_valid,
                     marker,
                 });
-                offsets.compare_position(base, seen.position, &seen.header, each);
-                times.compare_timestamp(base, &seen.header, each);
+                offsets.compare_position(base, scanned.position, &scanned.header, emit);
+                times.compare_timestamp(base, &scanned.header, emit);
             }
-            Err(Ending::End) => break,
-            Err(Ending::Bad(found)) => {
-                let (at, left) = (scan.position(), size - scan.position());
-                each(problem(&path, format!("{found} at position {at}; {left} bytes are left")));
+            Err(ScanEnd::Eof) => break,
+            Err(ScanEnd::Invalid(error)) => {
+                let (position, remaining) = (scan.position(), size - scan.position());
+                emit(problem_entry(
+                    &path,
+                    format!("{error} at position {position}; {remaining} bytes are left"),
+                ));
                 break;
             }
         }
     }
-    offsets.finish(base, each);
-    times.finish(base, each);
+    offsets.finish(base, emit);
+    times.finish(base, emit);
     let path = name::file(dir, base, name::TXN_INDEX);
     if disk.exists(&path) {
-        let (entries, extra) = read_all::<AbortedEntry>(disk, &path)?;
+        let (entries, trailing_bytes) = read_index_file::<AbortedEntry>(disk, &path)?;
         for entry in entries {
-            each(Line::Aborted {
+            emit(DumpEntry::Aborted {
                 producer_id: entry.producer_id,
                 first_offset: entry.first_offset,
                 last_offset: entry.last_offset,
                 last_stable_offset: entry.last_stable_offset,
             });
         }
-        if extra > 0 {
-            each(problem(&path, format!("{extra} bytes follow the last entry")));
+        if trailing_bytes > 0 {
+            emit(problem_entry(&path, format!("{trailing_bytes} bytes follow the last entry")));
         }
     }
     Ok(())
 }
 
 /// Reads a batch whole: is its checksum right, and what does it say if it is a control batch?
-fn look(file: &dyn File, position: u64, header: &Header) -> io::Result<(bool, Option<EndMarker>)> {
+fn verify_batch(
+    file: &dyn File,
+    position: u64,
+    header: &Header,
+) -> io::Result<(bool, Option<EndMarker>)> {
     let mut bytes = vec![0; header.size];
     file.read_exact_at(&mut bytes, position)?;
     Ok(match Batch::parse(&bytes) {
@@ -184,18 +191,18 @@ fn dump_snapshot(
     disk: &dyn Disk,
     dir: &Path,
     offset: Offset,
-    each: &mut dyn FnMut(Line),
+    emit: &mut dyn FnMut(DumpEntry),
 ) -> io::Result<()> {
     let path = name::file(dir, offset, name::SNAPSHOT);
     let producers = match snapshot::decode(&disk.read(&path)?, 0) {
         Ok(producers) => producers,
         Err(error) => {
-            each(problem(&path, error));
+            emit(problem_entry(&path, error));
             return Ok(());
         }
     };
     for (id, producer) in producers.iter() {
-        each(Line::Producer {
+        emit(DumpEntry::Producer {
             snapshot: offset,
             id,
             epoch: producer.epoch,
@@ -219,24 +226,30 @@ impl<T: Entry> IndexCheck<T> {
         dir: &Path,
         base: Offset,
         kind: &str,
-        each: &mut dyn FnMut(Line),
+        emit: &mut dyn FnMut(DumpEntry),
     ) -> io::Result<Self> {
         let path = name::file(dir, base, kind);
         if !disk.exists(&path) {
             // It had no entry, or is built again when the log is opened.
             return Ok(Self { path, entries: Vec::new().into_iter() });
         }
-        let (mut entries, extra) = read_all::<T>(disk, &path)?;
+        let (mut entries, trailing_bytes) = read_index_file::<T>(disk, &path)?;
         // Kafka sets space aside behind the entries of an active segment.
         let zeros = entries.iter().rev().take_while(|entry| entry.is_zero()).count();
         entries.truncate(entries.len() - zeros);
-        if extra > 0 {
-            each(problem(&path, format!("{extra} bytes follow the last whole entry")));
+        if trailing_bytes > 0 {
+            emit(problem_entry(
+                &path,
+                format!("{trailing_bytes} bytes follow the last whole entry"),
+            ));
         }
-        let climbs = entries.windows(2).position(|pair| pair[0].key() >= pair[1].key());
-        if let Some(at) = climbs {
-            each(problem(&path, format!("entry {} does not come after entry {at}", at + 1)));
-            entries.truncate(at + 1);
+        let out_of_order = entries.windows(2).position(|pair| pair[0].key() >= pair[1].key());
+        if let Some(index) = out_of_order {
+            emit(problem_entry(
+                &path,
+                format!("entry {} does not come after entry {index}", index + 1),
+            ));
+            entries.truncate(index + 1);
         }
         Ok(Self { path, entries: entries.into_iter() })
     }
@@ -248,54 +261,60 @@ impl IndexCheck<OffsetEntry> {
         base: Offset,
         position: u64,
         header: &Header,
-        each: &mut dyn FnMut(Line),
+        emit: &mut dyn FnMut(DumpEntry),
     ) {
         let last = header.last_offset();
         while let Some(entry) = self.entries.as_slice().first().copied()
             && base + i64::from(entry.offset) <= last
         {
             self.entries.next();
-            let (offset, says) = (base + i64::from(entry.offset), entry.position);
+            let (offset, indexed) = (base + i64::from(entry.offset), entry.position);
             if offset != last {
-                each(problem(
+                emit(problem_entry(
                     &self.path,
                     format!("offset {offset} is not the last offset of a batch"),
                 ));
-            } else if u64::from(says) != position {
-                let text = format!("offset {offset} is at position {position}, index says {says}");
-                each(problem(&self.path, text));
+            } else if u64::from(indexed) != position {
+                let text =
+                    format!("offset {offset} is at position {position}, index says {indexed}");
+                emit(problem_entry(&self.path, text));
             }
         }
     }
 
-    fn finish(self, base: Offset, each: &mut dyn FnMut(Line)) {
+    fn finish(self, base: Offset, emit: &mut dyn FnMut(DumpEntry)) {
         for entry in self.entries {
             let offset = base + i64::from(entry.offset);
-            each(problem(&self.path, format!("offset {offset} is not in the log")));
+            emit(problem_entry(&self.path, format!("offset {offset} is not in the log")));
         }
     }
 }
 
 impl IndexCheck<TimeEntry> {
-    fn compare_timestamp(&mut self, base: Offset, header: &Header, each: &mut dyn FnMut(Line)) {
+    fn compare_timestamp(
+        &mut self,
+        base: Offset,
+        header: &Header,
+        emit: &mut dyn FnMut(DumpEntry),
+    ) {
         let last = header.last_offset();
         while let Some(entry) = self.entries.as_slice().first().copied()
             && base + i64::from(entry.offset) <= last
         {
             self.entries.next();
-            let (says, found) = (entry.timestamp, header.max_timestamp);
-            if says != found {
+            let (indexed, actual) = (entry.timestamp, header.max_timestamp);
+            if indexed != actual {
                 let offset = base + i64::from(entry.offset);
-                let text = format!("offset {offset} has timestamp {found}, index says {says}");
-                each(problem(&self.path, text));
+                let text = format!("offset {offset} has timestamp {actual}, index says {indexed}");
+                emit(problem_entry(&self.path, text));
             }
         }
     }
 
-    fn finish(self, base: Offset, each: &mut dyn FnMut(Line)) {
+    fn finish(self, base: Offset, emit: &mut dyn FnMut(DumpEntry)) {
         for entry in self.entries {
             let offset = base + i64::from(entry.offset);
-            each(problem(&self.path, format!("offset {offset} is not in the log")));
+            emit(problem_entry(&self.path, format!("offset {offset} is not in the log")));
         }
     }
 }

@@ -15,7 +15,7 @@ pub(crate) use world::disk::is_full;
 pub enum AppendError {
     /// The batch itself is at fault; see its variants for Kafka's codes.
     #[error(transparent)]
-    Refused(#[from] AdmitError),
+    Rejected(#[from] AdmitError),
     /// The producer is at fault.
     #[error(transparent)]
     Sequence(#[from] SequenceError),
@@ -29,7 +29,7 @@ pub enum AppendError {
     },
     /// A follower was sent records of an older leader than those it has.
     #[error("cannot append records of leader epoch {found}: the log is at epoch {current}")]
-    EpochWentBack {
+    StaleLeaderEpoch {
         /// The newest epoch in the log.
         current: i32,
         /// The batch's.
@@ -78,7 +78,7 @@ pub enum ReadError {
     },
     /// The segment was removed or cut meanwhile: ask the log again.
     #[error("segment changed while it was read: {0}")]
-    Gone(PathBuf),
+    SegmentChanged(PathBuf),
     /// → `KAFKA_STORAGE_ERROR`.
     #[error("cannot read {path}: {source}")]
     Io {
@@ -92,13 +92,13 @@ pub enum ReadError {
 impl ReadError {
     pub(crate) fn io(path: &Path, source: io::Error) -> Self {
         match source.kind() {
-            io::ErrorKind::NotFound => Self::Gone(path.to_owned()),
+            io::ErrorKind::NotFound => Self::SegmentChanged(path.to_owned()),
             _ => Self::Io { path: path.to_owned(), source },
         }
     }
 
     /// The first offset of the segment in which something is damaged, if that is it.
-    pub fn damaged_from(&self) -> Option<Offset> {
+    pub fn corrupt_segment_base(&self) -> Option<Offset> {
         let Self::Corrupt { path, .. } = self else { return None };
         let file = path.file_name()?.to_str()?;
         name::parse(file).map(|(base, _)| base)
@@ -161,7 +161,7 @@ pub enum OpenError {
     },
     /// The folder belongs to another topic of the same name: one that was deleted, or a foreign disk.
     #[error("{path} belongs to topic id {found}, not {expected}")]
-    OtherTopic {
+    TopicIdMismatch {
         /// The folder.
         path: PathBuf,
         /// What its metadata says.

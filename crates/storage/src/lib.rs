@@ -16,25 +16,25 @@ pub mod error;
 pub mod job;
 pub mod log_dir;
 pub mod partition_log;
-mod producer_share;
+mod partition_metadata;
+mod producer_budget;
 mod recover;
 pub mod repair;
 pub mod sealed;
 mod segment;
 mod swaps;
-mod tail;
+mod tail_cache;
 pub mod tier;
-mod topic_file;
 
 pub use error::{AppendError, FlushError, OpenError, ReadError};
 pub use job::{
     AbortedSearch, AbortedTransaction, CloseJob, CompactError, CompactJob, FileRange, FileRead,
-    FlushJob, FlushTicket, RemoveJob, RemovedSegments, Replaced, TimestampFound, TimestampSearch,
-    WriteJob,
+    FlushJob, FlushReceipt, RemoveJob, RemovedSegments, SegmentReplacement, TimestampAndOffset,
+    TimestampSearch, WriteJob,
 };
-pub use log_dir::{Checkpoint, FoundPartition, LogDir, Recovered, Truncated};
+pub use log_dir::{Checkpoint, DiscoveredPartition, LogDir, RecoveryReport, TruncatedTail};
 pub use partition_log::{
-    Admitted, Behind, PartitionLog, Read, ReadRequest, TimestampQuery, TruncateJob, TruncateTicket,
-    Truncation, Written, detached,
+    AppendInfo, PartitionLog, ReadRequest, ReadSource, ResetState, TimestampQuery, TruncateJob,
+    TruncateOutcome, Truncation, WriteSummary, detach_from_request,
 };
-pub use tier::{BucketPass, BucketSegment, CopyJob, Inspection, ReadBucket};
+pub use tier::{CopyJob, ReadRemote, RemoteCompaction, RemoteSegmentReader, SegmentInspector};

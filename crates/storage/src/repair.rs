@@ -12,16 +12,16 @@ use std::path::{Path, PathBuf};
 
 use engine::Offset;
 use engine::log::Epochs;
-use wire::record::{BatchBuilder, ControlType, EndMarker, HEADER_LEN, Header, thin};
+use wire::record::{BatchBuilder, ControlType, EndMarker, HEADER_LEN, Header, filter};
 use world::disk::LockGuard;
 use world::{Disk, File, OpenMode};
 
 use crate::checkpoint::{Checkpoints, Writer};
 use crate::error::OpenError;
-use crate::log_dir::{CLEAN_MARKER, Checkpoint};
+use crate::log_dir::{CLEAN_SHUTDOWN_MARKER, Checkpoint};
 use crate::segment::index::{AbortedEntry, Entry};
 use crate::segment::name;
-use crate::segment::scan::{Depth, Ending, Scan};
+use crate::segment::scan::{Scan, ScanDepth, ScanEnd};
 
 const BUFFER_BYTES: u64 = 1 << 20;
 const ABORT: EndMarker = EndMarker { kind: ControlType::Abort, coordinator_epoch: 0 };
@@ -95,7 +95,7 @@ impl<'a> Repair<'a> {
                 recovery_point: 0,
                 log_start: 0,
                 high_watermark: 0,
-                cleaned: Some(0),
+                cleaned_offset: Some(0),
             },
             None => return Err(not_a_partition()),
         };
@@ -128,40 +128,45 @@ impl<'a> Repair<'a> {
 
     fn check_segment(&mut self, base: Offset, next_base: Option<Offset>) -> io::Result<()> {
         let file = self.disk.open(&name::file(self.dir, base, name::LOG), OpenMode::Read)?;
-        let (len, flushed) = (file.len()?, self.checkpoint.recovery_point);
-        let is_dense = self.checkpoint.cleaned.is_none();
-        let was_clean = flushed > 0 && self.disk.exists(&self.root.join(CLEAN_MARKER));
-        let end = next_base.unwrap_or(flushed);
+        let (len, recovery_point) = (file.len()?, self.checkpoint.recovery_point);
+        let is_dense = self.checkpoint.cleaned_offset.is_none();
+        let was_clean =
+            recovery_point > 0 && self.disk.exists(&self.root.join(CLEAN_SHUTDOWN_MARKER));
+        let end = next_base.unwrap_or(recovery_point);
         let limit =
             if next_base.is_some() || was_clean { end } else { base + Offset::from(i32::MAX) };
         let (mut position, mut offset, mut epoch) = (0, base, 0);
         loop {
-            let mut scan =
-                Scan::new(&*file, position, len, offset..limit, Depth::Checksums).dense(is_dense);
+            let mut scan = Scan::new(&*file, position, len, offset..limit, ScanDepth::Checksums)
+                .dense(is_dense);
             let problem = loop {
                 match scan.step()? {
-                    Ok(seen) => {
-                        self.track_transaction(&seen.header);
-                        self.damage.extend(self.wrong_epoch(base, position, &seen.header));
+                    Ok(scanned) => {
+                        self.track_transaction(&scanned.header);
+                        self.damage.extend(self.check_leader_epoch(
+                            base,
+                            position,
+                            &scanned.header,
+                        ));
                         (position, offset, epoch) =
-                            (scan.position(), scan.next_offset(), seen.header.leader_epoch);
+                            (scan.position(), scan.next_offset(), scanned.header.leader_epoch);
                     }
-                    Err(Ending::Bad(problem)) => break problem,
-                    Err(Ending::End) if offset >= end || (!is_dense && next_base.is_some()) => {
+                    Err(ScanEnd::Invalid(problem)) => break problem,
+                    Err(ScanEnd::Eof) if offset >= end || (!is_dense && next_base.is_some()) => {
                         return Ok(());
                     }
-                    Err(Ending::End) => break "the segment ends early".to_owned(),
+                    Err(ScanEnd::Eof) => break "the segment ends early".to_owned(),
                 }
             };
-            let resumed = next_valid_batch(&*file, position + 1..len, offset..limit)?;
-            let (next_position, next_offset) = resumed.unwrap_or((len, end.max(offset)));
+            let next_valid = next_valid_batch(&*file, position + 1..len, offset..limit)?;
+            let (next_position, next_offset) = next_valid.unwrap_or((len, end.max(offset)));
             let (bytes, offsets) = (position..next_position, offset..next_offset);
-            let unknown = self.unknown_outcomes(&*file, &bytes, &offsets)?;
-            let problem = match unknown.len() {
+            let unknown_producers = self.unknown_outcomes(&*file, &bytes, &offsets)?;
+            let problem = match unknown_producers.len() {
                 0 => problem,
                 count => format!("{problem}; aborts {count} open transaction(s)"),
             };
-            let replacement = self.replacement(base, &offsets, epoch, unknown)?;
+            let replacement = self.replacement(base, &offsets, epoch, unknown_producers)?;
             self.damage.push(Damage { segment: base, bytes, offsets, problem, replacement });
             (position, offset) = (next_position, next_offset);
         }
@@ -169,7 +174,12 @@ impl<'a> Repair<'a> {
 
     /// The checksum does not cover the leader epoch, so a wrong one is corrected without loss. Above the recovery point,
     /// the epoch file may be out of date.
-    fn wrong_epoch(&self, segment: Offset, position: u64, header: &Header) -> Option<Damage> {
+    fn check_leader_epoch(
+        &self,
+        segment: Offset,
+        position: u64,
+        header: &Header,
+    ) -> Option<Damage> {
         let (found, expected) = (header.leader_epoch, self.epochs.epoch_of(header.base_offset)?.0);
         (header.base_offset < self.checkpoint.recovery_point && found != expected).then(|| Damage {
             segment,
@@ -190,19 +200,19 @@ impl<'a> Repair<'a> {
             let [log, temporary, swap, original] =
                 [name::LOG, "log.tmp", "log.swap", "log.damaged"]
                     .map(|kind| name::file(self.dir, base, kind));
-            let (from, to) = (
+            let (source, target) = (
                 self.disk.open(&log, OpenMode::Read)?,
                 self.disk.open(&temporary, OpenMode::Create)?,
             );
-            to.set_len(0)?;
+            target.set_len(0)?;
             let mut position = 0;
-            for one in damage {
-                append_range(&*from, position..one.bytes.start, &*to)?;
-                to.write_all_at(&[IoSlice::new(&one.replacement)], to.len()?)?;
-                position = one.bytes.end;
+            for entry in damage {
+                append_range(&*source, position..entry.bytes.start, &*target)?;
+                target.write_all_at(&[IoSlice::new(&entry.replacement)], target.len()?)?;
+                position = entry.bytes.end;
             }
-            append_range(&*from, position..from.len()?, &*to)?;
-            to.sync_data()?;
+            append_range(&*source, position..source.len()?, &*target)?;
+            target.sync_data()?;
             // From here on, a broker's start completes the replacement.
             self.disk.rename(&temporary, &swap)?;
             self.disk.sync_dir(self.dir)?;
@@ -258,22 +268,22 @@ impl<'a> Repair<'a> {
         &mut self,
         base: Offset,
         offsets: &Range<Offset>,
-        epoch_before: i32,
-        mut unknown: Vec<i64>,
+        previous_epoch: i32,
+        mut unknown_producers: Vec<i64>,
     ) -> io::Result<Vec<u8>> {
         let mut markers = BTreeMap::new();
         for path in [name::TXN_INDEX, name::TXN_COPY].map(|kind| name::file(self.dir, base, kind)) {
             let bytes = if self.disk.exists(&path) { self.disk.read(&path)? } else { Vec::new() };
-            let entries = bytes.chunks_exact(AbortedEntry::LEN).map(AbortedEntry::get);
+            let entries = bytes.chunks_exact(AbortedEntry::LEN).map(AbortedEntry::decode);
             markers.extend(
                 entries
                     .filter(|it| offsets.contains(&it.last_offset))
                     .map(|it| (it.last_offset, it.producer_id)),
             );
         }
-        unknown.retain(|id| !markers.values().any(|it| it == id));
-        let free = offsets.clone().rev().filter(|it| !markers.contains_key(it));
-        markers.extend(free.zip(unknown).collect::<Vec<_>>());
+        unknown_producers.retain(|id| !markers.values().any(|it| it == id));
+        let free_offsets = offsets.clone().rev().filter(|it| !markers.contains_key(it));
+        markers.extend(free_offsets.zip(unknown_producers).collect::<Vec<_>>());
         let (mut start, mut bytes) = (offsets.start, Vec::new());
         for (offset, producer_id) in markers {
             // Without a remaining record, the transaction needs no marker.
@@ -282,26 +292,26 @@ impl<'a> Repair<'a> {
             };
             let mut marker = BatchBuilder::end_marker(producer_id, epoch, ABORT, timestamp);
             // The checksum covers neither the base offset nor the leader epoch.
-            let leader_epoch = self.epochs.epoch_of(offset).map_or(epoch_before, |it| it.0);
+            let leader_epoch = self.epochs.epoch_of(offset).map_or(previous_epoch, |it| it.0);
             marker[..8].copy_from_slice(&offset.to_be_bytes());
             marker[12..16].copy_from_slice(&leader_epoch.to_be_bytes());
-            bytes.extend(self.gaps(&(start..offset), epoch_before)?);
+            bytes.extend(self.gaps(&(start..offset), previous_epoch)?);
             bytes.extend(marker);
             start = offset + 1;
         }
-        bytes.extend(self.gaps(&(start..offsets.end), epoch_before)?);
+        bytes.extend(self.gaps(&(start..offsets.end), previous_epoch)?);
         Ok(bytes)
     }
 
     /// One empty batch for each leader epoch among the lost offsets.
-    fn gaps(&self, offsets: &Range<Offset>, epoch_before: i32) -> io::Result<Vec<u8>> {
+    fn gaps(&self, offsets: &Range<Offset>, previous_epoch: i32) -> io::Result<Vec<u8>> {
         let (mut start, mut bytes) = (offsets.start, Vec::new());
         let boundaries = self.epochs.starts().iter().map(|it| it.start.min(offsets.end));
         for end in boundaries.chain([offsets.end]) {
             if end > start {
                 let count = i32::try_from(end - start).map_err(io::Error::other)?;
-                let epoch = self.epochs.epoch_of(start).map_or(epoch_before, |it| it.0);
-                bytes.extend(thin::gap(start, count, epoch));
+                let epoch = self.epochs.epoch_of(start).map_or(previous_epoch, |it| it.0);
+                bytes.extend(filter::gap_batch(start, count, epoch));
                 start = end;
             }
         }
@@ -314,12 +324,14 @@ impl<'a> Repair<'a> {
     /// When the checkpoints cannot be read or written.
     pub fn advance_start(&self) -> Result<(), RepairError> {
         let stored = Checkpoints::read(self.disk, self.root)?;
-        let mut all: Vec<Checkpoint> =
+        let mut checkpoints: Vec<Checkpoint> =
             stored.log_starts.keys().filter_map(|it| stored.get(it)).collect();
-        for one in all.iter_mut().filter(|one| one.partition == self.checkpoint.partition) {
-            one.log_start = one.log_start.max(self.missing_start.end);
+        for entry in
+            checkpoints.iter_mut().filter(|entry| entry.partition == self.checkpoint.partition)
+        {
+            entry.log_start = entry.log_start.max(self.missing_start.end);
         }
-        Ok(Writer::default().write(self.disk, self.root, &all)?)
+        Ok(Writer::default().write(self.disk, self.root, &checkpoints)?)
     }
 }
 
@@ -333,24 +345,28 @@ fn next_valid_batch(
         let mut buffer =
             vec![0; (bytes.end - start).min(BUFFER_BYTES + HEADER_LEN as u64) as usize];
         file.read_exact_at(&mut buffer, start)?;
-        for (position, head) in (start..).zip(buffer.windows(HEADER_LEN)) {
-            if Header::parse(head).is_ok_and(|header| offsets.contains(&header.base_offset))
-                && let Ok(seen) =
-                    Scan::new(file, position, bytes.end, offsets.clone(), Depth::Checksums)
+        for (position, header_bytes) in (start..).zip(buffer.windows(HEADER_LEN)) {
+            if Header::parse(header_bytes).is_ok_and(|header| offsets.contains(&header.base_offset))
+                && let Ok(scanned) =
+                    Scan::new(file, position, bytes.end, offsets.clone(), ScanDepth::Checksums)
                         .step()?
             {
-                return Ok(Some((position, seen.header.base_offset)));
+                return Ok(Some((position, scanned.header.base_offset)));
             }
         }
     }
     Ok(None)
 }
 
-pub(crate) fn append_range(from: &dyn File, bytes: Range<u64>, to: &dyn File) -> io::Result<()> {
+pub(crate) fn append_range(
+    source: &dyn File,
+    bytes: Range<u64>,
+    target: &dyn File,
+) -> io::Result<()> {
     for start in bytes.clone().step_by(BUFFER_BYTES as usize) {
         let mut buffer = vec![0; (bytes.end - start).min(BUFFER_BYTES) as usize];
-        from.read_exact_at(&mut buffer, start)?;
-        to.write_all_at(&[IoSlice::new(&buffer)], to.len()?)?;
+        source.read_exact_at(&mut buffer, start)?;
+        target.write_all_at(&[IoSlice::new(&buffer)], target.len()?)?;
     }
     Ok(())
 }

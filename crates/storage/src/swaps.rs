@@ -12,33 +12,33 @@ use crate::error::ReadError;
 
 /// Counts how often a log's files took the place of others: odd while they do, until the log's owner knows of it.
 #[derive(Clone, Default)]
-pub(crate) struct Swaps(Arc<Counts>);
+pub(crate) struct SwapCounter(Arc<Counters>);
 
 #[derive(Default)]
-struct Counts {
-    swaps: AtomicU64,
+struct Counters {
+    sequence: AtomicU64,
     /// Truncation changes a file in place, so it also affects readers that hold the file open.
     truncations: RwLock<u64>,
 }
 
-impl Swaps {
+impl SwapCounter {
     /// From here on a name may stand for another file.
     pub(crate) fn begin(&self) {
-        self.0.swaps.fetch_or(1, Ordering::AcqRel);
+        self.0.sequence.fetch_or(1, Ordering::AcqRel);
     }
 
     /// The owner knows which files there are. Nobody else begins or ends a swap meanwhile.
     pub(crate) fn end(&self) {
-        let count = self.0.swaps.load(Ordering::Acquire);
-        self.0.swaps.store((count | 1) + 1, Ordering::Release);
+        let sequence = self.0.sequence.load(Ordering::Acquire);
+        self.0.sequence.store((sequence | 1) + 1, Ordering::Release);
     }
 
     /// What a read that is made now goes by.
-    pub(crate) fn look(&self) -> Look {
-        Look {
-            seen: self.0.swaps.load(Ordering::Acquire),
+    pub(crate) fn snapshot(&self) -> SwapSnapshot {
+        SwapSnapshot {
+            sequence: self.0.sequence.load(Ordering::Acquire),
             truncations: *self.truncations(),
-            swaps: self.clone(),
+            counter: self.clone(),
         }
     }
 
@@ -54,24 +54,24 @@ impl Swaps {
 
 /// The count when a read was made.
 #[derive(Clone)]
-pub(crate) struct Look {
-    seen: u64,
+pub(crate) struct SwapSnapshot {
+    sequence: u64,
     truncations: u64,
-    swaps: Swaps,
+    counter: SwapCounter,
 }
 
-impl Look {
+impl SwapSnapshot {
     /// Delays truncation until the guard is dropped; `None` if the log was truncated since the read was made.
     pub(crate) fn block_truncation(&self) -> Option<RwLockReadGuard<'_, u64>> {
-        Some(self.swaps.truncations()).filter(|count| **count == self.truncations)
+        Some(self.counter.truncations()).filter(|count| **count == self.truncations)
     }
 
     /// # Errors
     /// When a file that was opened by its name until now may be another one than was meant.
     pub(crate) fn check(&self, path: &Path) -> Result<(), ReadError> {
-        let is_same =
-            self.seen.is_multiple_of(2) && self.swaps.0.swaps.load(Ordering::Acquire) == self.seen;
-        if is_same { Ok(()) } else { Err(ReadError::Gone(path.to_owned())) }
+        let is_unchanged = self.sequence.is_multiple_of(2)
+            && self.counter.0.sequence.load(Ordering::Acquire) == self.sequence;
+        if is_unchanged { Ok(()) } else { Err(ReadError::SegmentChanged(path.to_owned())) }
     }
 }
 
@@ -80,15 +80,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_look_holds_until_files_are_swapped_and_again_once_the_owner_knows() {
-        let swaps = Swaps::default();
-        let holds = |look: &Look| look.check(Path::new("0.log")).is_ok();
-        let before = swaps.look();
-        assert!(holds(&before));
-        swaps.begin();
-        let meanwhile = swaps.look();
-        assert!(!holds(&before) && !holds(&meanwhile));
-        swaps.end();
-        assert!(!holds(&before) && !holds(&meanwhile) && holds(&swaps.look()));
+    fn snapshot_is_invalid_if_taken_before_or_during_a_swap() {
+        let counter = SwapCounter::default();
+        let is_valid = |snapshot: &SwapSnapshot| snapshot.check(Path::new("0.log")).is_ok();
+        let before = counter.snapshot();
+        assert!(is_valid(&before));
+        counter.begin();
+        let during = counter.snapshot();
+        assert!(!is_valid(&before) && !is_valid(&during));
+        counter.end();
+        assert!(!is_valid(&before) && !is_valid(&during) && is_valid(&counter.snapshot()));
     }
 }

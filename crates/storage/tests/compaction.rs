@@ -8,463 +8,481 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use crate::harness::keys::{
-    KEYS_BYTES, append, begin, begin_within, carry_out, compact, keys_of, newest, records,
+    OFFSET_MAP_BYTES, append, collect_keys, compact, latest_offsets, records, run_steps,
+    start_compaction, start_compaction_with,
 };
-use crate::harness::{House, NOW_MS, now, records_of, small};
+use crate::harness::{LogFixture, NOW_MS, now, records_of, small_config};
 use engine::log::LogConfig;
 use engine::log::admit::Origin;
 use engine::{LeaderEpoch, Now, Offset};
-use storage::{CompactError, FileRead, Read, ReadError, ReadRequest};
-use wire::record::{Batch, BatchBuilder, Codec, ControlType, EndMarker, batch, thin};
+use storage::{CompactError, FileRead, ReadError, ReadRequest, ReadSource};
+use wire::record::{Batch, BatchBuilder, Codec, ControlType, EndMarker, batch, filter};
 use world::disk::{DirEntry, LockGuard, Space};
 use world::simulated::{Simulation, SimulationOptions};
 use world::{Disk, File, OpenMode};
 
-fn compacted() -> LogConfig {
-    LogConfig { compact: true, delete: false, dirty_ratio_min: 0.0, ..small() }
+fn compact_config() -> LogConfig {
+    LogConfig { compact: true, delete: false, dirty_ratio_min: 0.0, ..small_config() }
 }
 
 /// As [`readable`], of what is on disk.
-fn left(house: &mut House) -> Vec<(Offset, char)> {
-    house.log.trim_tail(0);
-    readable(house)
+fn keys_on_disk(fixture: &mut LogFixture) -> Vec<(Offset, char)> {
+    fixture.log.trim_tail(0);
+    read_all_keys(fixture)
 }
 
 /// Offsets and keys that can be read; in upper case where there is a value.
-fn readable(house: &mut House) -> Vec<(Offset, char)> {
-    let (mut all, mut at) = (Vec::new(), house.log.state().start());
-    while at < house.log.state().end() {
-        let pieces = house.read(at, 300).unwrap();
-        let end = keys_of(&pieces, &mut all);
-        assert!(end > Some(at), "a reader comes to the end");
-        at = end.unwrap();
+fn read_all_keys(fixture: &mut LogFixture) -> Vec<(Offset, char)> {
+    let (mut keys_read, mut offset) = (Vec::new(), fixture.log.state().start());
+    while offset < fixture.log.state().end() {
+        let chunks = fixture.read(offset, 300).unwrap();
+        let end = collect_keys(&chunks, &mut keys_read);
+        assert!(end > Some(offset), "a reader comes to the end");
+        offset = end.unwrap();
     }
-    all
+    keys_read
 }
 
 #[test]
-fn each_key_keeps_its_newest_record_and_offsets_stay() {
+fn compaction_keeps_the_latest_record_of_each_key_and_its_offset() {
     for codec in [Codec::None, Codec::Lz4] {
-        let mut house = House::new(compacted());
+        let mut fixture = LogFixture::new(compact_config());
         for round in 0..200 {
-            append(&mut house, if round % 2 == 0 { "ABC" } else { "BD" }, codec);
+            append(&mut fixture, if round % 2 == 0 { "ABC" } else { "BD" }, codec);
         }
-        compact(&mut house, now(), usize::MAX);
-        (0..100).for_each(|_| append(&mut house, "ABCD", codec));
-        let end = house.log.state().end();
-        let before = newest(&left(&mut house));
-        let segments = house.log.segment_count();
-        compact(&mut house, now(), usize::MAX);
-        let after = readable(&mut house);
-        assert_eq!(left(&mut house), after, "memory and disk say the same");
+        compact(&mut fixture, now(), usize::MAX);
+        (0..100).for_each(|_| append(&mut fixture, "ABCD", codec));
+        let end = fixture.log.state().end();
+        let before = latest_offsets(&keys_on_disk(&mut fixture));
+        let segments = fixture.log.segment_count();
+        compact(&mut fixture, now(), usize::MAX);
+        let after = read_all_keys(&mut fixture);
+        assert_eq!(keys_on_disk(&mut fixture), after, "memory and disk say the same");
         assert!(after.len() < 150, "{after:?}");
-        assert_eq!(newest(&after), before);
-        assert_eq!(house.log.state().end(), end);
-        assert!(house.log.segment_count() < segments, "small ones become one");
-        let (mut house, recovered) = house.close();
-        assert_eq!((recovered.truncated, recovered.missing), (None, 0));
-        assert_eq!(left(&mut house), after);
-        let (mut house, _) = house.kill().unwrap();
-        assert_eq!(left(&mut house), after);
-        assert!(begin(&mut house, now()).is_none(), "it is remembered as clean");
+        assert_eq!(latest_offsets(&after), before);
+        assert_eq!(fixture.log.state().end(), end);
+        assert!(fixture.log.segment_count() < segments, "small ones become one");
+        let (mut fixture, report) = fixture.close();
+        assert_eq!((report.truncated, report.missing_offsets), (None, 0));
+        assert_eq!(keys_on_disk(&mut fixture), after);
+        let (mut fixture, _) = fixture.kill().unwrap();
+        assert_eq!(keys_on_disk(&mut fixture), after);
+        assert!(start_compaction(&mut fixture, now()).is_none(), "it is remembered as clean");
     }
 }
 
 /// What a leader wrote first may be gone: its epoch begins there all the same.
 #[test]
-fn epochs_begin_where_they_did_though_their_first_records_are_gone() {
-    let mut house = House::new(compacted());
+fn epoch_start_offsets_survive_compaction() {
+    let mut fixture = LogFixture::new(compact_config());
     for (epoch, last) in (0..).zip("ABCDEF".chars()) {
-        house.epoch = epoch;
-        (0..30).for_each(|_| append(&mut house, "X", Codec::None));
-        append(&mut house, &last.to_string(), Codec::None);
+        fixture.epoch = epoch;
+        (0..30).for_each(|_| append(&mut fixture, "X", Codec::None));
+        append(&mut fixture, &last.to_string(), Codec::None);
     }
-    compact(&mut house, now(), usize::MAX);
-    let (epochs, left) = (house.log.epochs().clone(), left(&mut house));
-    assert!(left.len() < 60 && left[0].0 > 0, "{left:?}");
-    let (mut house, _) = house.kill().unwrap();
-    assert_eq!(house.log.epochs(), &epochs);
-    assert_eq!(readable(&mut house), left);
+    compact(&mut fixture, now(), usize::MAX);
+    let (epochs, retained) = (fixture.log.epochs().clone(), keys_on_disk(&mut fixture));
+    assert!(retained.len() < 60 && retained[0].0 > 0, "{retained:?}");
+    let (mut fixture, _) = fixture.kill().unwrap();
+    assert_eq!(fixture.log.epochs(), &epochs);
+    assert_eq!(read_all_keys(&mut fixture), retained);
 }
 
 /// A copy knows them from its batches alone. If it took one to begin later, or missed one, it would seem to differ from
 /// the logs of others, and from the bucket (seed 6513 of the storm).
 #[test]
-fn a_copy_of_a_compacted_log_has_all_its_epochs() {
-    let mut leader = House::new(compacted());
+fn follower_of_a_compacted_log_has_all_epochs() {
+    let mut leader = LogFixture::new(compact_config());
     for (epoch, count) in (0..).zip([30, 1, 2, 30, 1, 30]) {
         leader.epoch = epoch;
         (0..count).for_each(|_| append(&mut leader, "X", Codec::None));
     }
     compact(&mut leader, now(), usize::MAX);
-    assert!(left(&mut leader)[0].0 > 64, "only the last epoch has records");
-    let mut copy = House::new(compacted());
-    copy.follow(&mut leader);
-    assert_eq!(copy.log.epochs(), leader.log.epochs());
+    assert!(keys_on_disk(&mut leader)[0].0 > 64, "only the last epoch has records");
+    let mut follower = LogFixture::new(compact_config());
+    follower.replicate_from(&mut leader);
+    assert_eq!(follower.log.epochs(), leader.log.epochs());
 }
 
 /// Where a log is dense, the next batch takes the place of such an epoch.
 #[test]
-fn an_epoch_without_records_is_forgotten_before_a_gap_as_well() {
+fn empty_epoch_before_a_gap_is_dropped() {
     for is_killed in [false, true] {
-        let (mut leader, mut copy) = (House::new(compacted()), House::new(compacted()));
+        let (mut leader, mut follower) =
+            (LogFixture::new(compact_config()), LogFixture::new(compact_config()));
         append(&mut leader, "X", Codec::None);
-        copy.follow(&mut leader);
-        copy.log.assign_epoch(LeaderEpoch(1), 1);
-        copy.flush();
+        follower.replicate_from(&mut leader);
+        follower.log.assign_epoch(LeaderEpoch(1), 1);
+        follower.flush();
         (0..3).for_each(|_| append(&mut leader, "X", Codec::None));
         leader.epoch = 2;
         (0..60).for_each(|_| append(&mut leader, "X", Codec::None));
         compact(&mut leader, now(), usize::MAX);
         leader.log.trim_tail(0);
-        copy.follow(&mut leader);
+        follower.replicate_from(&mut leader);
         if is_killed {
-            (copy, _) = copy.kill().unwrap();
+            (follower, _) = follower.kill().unwrap();
         }
-        assert_eq!(copy.log.epochs(), leader.log.epochs(), "killed: {is_killed}");
+        assert_eq!(follower.log.epochs(), leader.log.epochs(), "killed: {is_killed}");
     }
 }
 
 #[test]
-fn a_pass_that_is_cut_off_after_any_step_loses_nothing() {
+fn pass_interrupted_after_any_step_loses_no_data() {
     for steps in 0..6 {
-        let mut house = House::new(compacted());
+        let mut fixture = LogFixture::new(compact_config());
         for _ in 0..60 {
-            append(&mut house, "ABCDEFGH", Codec::None);
+            append(&mut fixture, "ABCDEFGH", Codec::None);
         }
-        let before = newest(&left(&mut house));
-        compact(&mut house, now(), steps);
-        let (mut house, _) = house.kill().unwrap();
-        assert_eq!(newest(&left(&mut house)), before, "after {steps} steps");
-        compact(&mut house, now(), usize::MAX);
-        assert_eq!(newest(&left(&mut house)), before);
+        let before = latest_offsets(&keys_on_disk(&mut fixture));
+        compact(&mut fixture, now(), steps);
+        let (mut fixture, _) = fixture.kill().unwrap();
+        assert_eq!(latest_offsets(&keys_on_disk(&mut fixture)), before, "after {steps} steps");
+        compact(&mut fixture, now(), usize::MAX);
+        assert_eq!(latest_offsets(&keys_on_disk(&mut fixture)), before);
     }
 }
 
 #[test]
-fn a_deleted_key_is_told_for_a_while_and_never_comes_back() {
-    let mut house = House::new(LogConfig { tombstone_retention_ms: 1000, ..compacted() });
-    append(&mut house, "AB", Codec::None);
-    append(&mut house, "a", Codec::None);
-    let fill = |house: &mut House| (0..30).for_each(|_| append(house, "CD", Codec::None));
-    fill(&mut house);
-    let has = |house: &mut House, key: char| left(house).iter().any(|(_, it)| *it == key);
-    let at = |ms: i64| Now { wall_ms: NOW_MS + ms, ..now() };
-    compact(&mut house, at(0), usize::MAX);
-    assert!(has(&mut house, 'a') && !has(&mut house, 'A') && has(&mut house, 'B'));
-    fill(&mut house);
-    compact(&mut house, at(500), usize::MAX);
-    assert!(has(&mut house, 'a'), "readers may not have seen it yet");
-    fill(&mut house);
-    compact(&mut house, at(1500), usize::MAX);
-    assert!(!has(&mut house, 'a') && !has(&mut house, 'A') && has(&mut house, 'B'));
+fn tombstone_is_retained_until_it_expires_and_key_stays_deleted() {
+    let mut fixture =
+        LogFixture::new(LogConfig { tombstone_retention_ms: 1000, ..compact_config() });
+    append(&mut fixture, "AB", Codec::None);
+    append(&mut fixture, "a", Codec::None);
+    let fill = |fixture: &mut LogFixture| (0..30).for_each(|_| append(fixture, "CD", Codec::None));
+    fill(&mut fixture);
+    let has_key = |fixture: &mut LogFixture, key: char| {
+        keys_on_disk(fixture).iter().any(|(_, it)| *it == key)
+    };
+    let time_at = |ms: i64| Now { wall_ms: NOW_MS + ms, ..now() };
+    compact(&mut fixture, time_at(0), usize::MAX);
+    assert!(
+        has_key(&mut fixture, 'a') && !has_key(&mut fixture, 'A') && has_key(&mut fixture, 'B')
+    );
+    fill(&mut fixture);
+    compact(&mut fixture, time_at(500), usize::MAX);
+    assert!(has_key(&mut fixture, 'a'), "readers may not have seen it yet");
+    fill(&mut fixture);
+    compact(&mut fixture, time_at(1500), usize::MAX);
+    assert!(
+        !has_key(&mut fixture, 'a') && !has_key(&mut fixture, 'A') && has_key(&mut fixture, 'B')
+    );
 }
 
 /// Whoever has read there what it deletes is on the way to it.
 #[test]
-fn a_copy_tells_of_a_deletion_although_its_leader_has_told_for_long_enough() {
-    let mut house = House::new(LogConfig { tombstone_retention_ms: 1000, ..compacted() });
-    append(&mut house, "AB", Codec::None);
-    let deletion = records("a", Codec::None).finish();
-    let deletion = Batch::parse(&deletion).unwrap();
-    let mut told = thin::mark(&deletion, NOW_MS - 1).unwrap();
-    batch::stamp(&mut told, house.log.state().end(), 0);
-    house.log.admit_replica(&told, now()).unwrap();
-    house.log.write(now()).unwrap();
+fn follower_ignores_the_expired_delete_horizon_of_its_leader() {
+    let mut fixture =
+        LogFixture::new(LogConfig { tombstone_retention_ms: 1000, ..compact_config() });
+    append(&mut fixture, "AB", Codec::None);
+    let tombstone = records("a", Codec::None).finish();
+    let tombstone = Batch::parse(&tombstone).unwrap();
+    let mut marked = filter::with_delete_horizon(&tombstone, NOW_MS - 1).unwrap();
+    batch::set_offset_and_epoch(&mut marked, fixture.log.state().end(), 0);
+    fixture.log.admit_replica(&marked, now()).unwrap();
+    fixture.log.write(now()).unwrap();
     for (ms, expected) in [(0, "a"), (500, "a"), (1500, "")] {
-        (0..30).for_each(|_| append(&mut house, "CD", Codec::None));
-        compact(&mut house, Now { wall_ms: NOW_MS + ms, ..now() }, usize::MAX);
-        let keys = left(&mut house).into_iter().map(|(_, key)| key);
-        let found: String = keys.filter(|key| "Aa".contains(*key)).collect();
-        assert_eq!(found, expected, "after {ms} ms");
+        (0..30).for_each(|_| append(&mut fixture, "CD", Codec::None));
+        compact(&mut fixture, Now { wall_ms: NOW_MS + ms, ..now() }, usize::MAX);
+        let keys = keys_on_disk(&mut fixture).into_iter().map(|(_, key)| key);
+        let actual: String = keys.filter(|key| "Aa".contains(*key)).collect();
+        assert_eq!(actual, expected, "after {ms} ms");
     }
 }
 
 /// Else the value that it deletes, which was not compared with it yet, would be the key's newest.
 #[test]
-fn a_deletion_stays_until_a_pass_has_room_for_its_key() {
-    let mut house = House::new(LogConfig { tombstone_retention_ms: 1000, ..compacted() });
+fn tombstone_stays_until_its_key_fits_into_the_offset_map() {
+    let mut fixture =
+        LogFixture::new(LogConfig { tombstone_retention_ms: 1000, ..compact_config() });
     for keys in ["Z", "ABCDEFGHIJKLMNOPQRSTUVWXY", "z"] {
-        append(&mut house, keys, Codec::None);
+        append(&mut fixture, keys, Codec::None);
     }
     // Only the pass that takes the value knows of the deletion: it is told for a while from then on.
     for (ms, expected) in [(0, "Zz"), (2000, "Zz"), (2000, "z"), (4000, "")] {
-        (0..30).for_each(|_| append(&mut house, "Y", Codec::None));
-        let at = Now { wall_ms: NOW_MS + ms, ..now() };
+        (0..30).for_each(|_| append(&mut fixture, "Y", Codec::None));
+        let time = Now { wall_ms: NOW_MS + ms, ..now() };
         // Ten keys is the least there is room for.
-        let job = begin_within(&mut house, at, 1).unwrap();
-        carry_out(&mut house, job, usize::MAX);
-        let keys = left(&mut house).into_iter().map(|(_, key)| key);
+        let job = start_compaction_with(&mut fixture, time, 1).unwrap();
+        run_steps(&mut fixture, job, usize::MAX);
+        let keys = keys_on_disk(&mut fixture).into_iter().map(|(_, key)| key);
         assert_eq!(keys.filter(|key| "Zz".contains(*key)).collect::<String>(), expected);
     }
 }
 
 #[test]
-fn what_was_deleted_while_a_replica_was_away_does_not_come_back_with_it() {
-    let config = LogConfig { tombstone_retention_ms: 1000, ..compacted() };
-    let (mut leader, mut replica) = (House::new(config.clone()), House::new(config));
+fn offline_replica_does_not_restore_a_deleted_key() {
+    let config = LogConfig { tombstone_retention_ms: 1000, ..compact_config() };
+    let (mut leader, mut replica) = (LogFixture::new(config.clone()), LogFixture::new(config));
     append(&mut leader, "A", Codec::None);
-    replica.follow(&mut leader);
+    replica.replicate_from(&mut leader);
     append(&mut leader, "a", Codec::None);
     for ms in [0, 2000, 4000] {
         (0..30).for_each(|_| append(&mut leader, "BC", Codec::None));
-        let at = Now { wall_ms: NOW_MS + ms, ..now() };
-        let job = begin(&mut leader, at).unwrap().keeping_tombstones();
-        carry_out(&mut leader, job, usize::MAX);
+        let time = Now { wall_ms: NOW_MS + ms, ..now() };
+        let job = start_compaction(&mut leader, time).unwrap().retaining_tombstones();
+        run_steps(&mut leader, job, usize::MAX);
     }
-    replica.follow(&mut leader);
-    let left = left(&mut replica);
-    let last = left.iter().rfind(|(_, key)| key.eq_ignore_ascii_case(&'a'));
-    assert_eq!(last.map(|(_, key)| *key), Some('a'), "{left:?}");
+    replica.replicate_from(&mut leader);
+    let retained = keys_on_disk(&mut replica);
+    let last = retained.iter().rfind(|(_, key)| key.eq_ignore_ascii_case(&'a'));
+    assert_eq!(last.map(|(_, key)| *key), Some('a'), "{retained:?}");
 }
 
 #[test]
-fn what_a_producer_sent_last_is_known_after_all_of_it_went() {
-    let mut house = House::new(compacted());
-    let sent = House::batch(&["old"], NOW_MS).producer(7, 0, 5);
-    house.append(&sent);
+fn last_batch_of_a_producer_is_deduplicated_after_compaction() {
+    let mut fixture = LogFixture::new(compact_config());
+    let batch = LogFixture::batch(&["old"], NOW_MS).producer(7, 0, 5);
+    fixture.append(&batch);
     for _ in 0..40 {
-        house.append(&House::batch(&["new"], NOW_MS));
+        fixture.append(&LogFixture::batch(&["new"], NOW_MS));
     }
-    compact(&mut house, now(), usize::MAX);
-    let (mut house, _) = house.kill().unwrap();
-    assert!(house.append(&sent).is_duplicate);
+    compact(&mut fixture, now(), usize::MAX);
+    let (mut fixture, _) = fixture.kill().unwrap();
+    assert!(fixture.append(&batch).is_duplicate);
 }
 
 /// Each segment begins with one, and where there is a bucket a new one begins every minute.
 #[test]
-fn segments_that_became_one_leave_no_producer_snapshots() {
+fn merged_segments_leave_no_producer_snapshots() {
     let simulation = Simulation::new(SimulationOptions::new(1));
     let host = simulation.add_host("one");
-    let mut house = House::on(simulation.world(host).disk, "/data".into(), compacted());
+    let mut fixture =
+        LogFixture::on_disk(simulation.world(host).disk, "/data".into(), compact_config());
     for _ in 0..100 {
-        append(&mut house, "A", Codec::None);
-        assert!(house.log.seal(0, now()));
-        house.flush();
-        compact(&mut house, now(), usize::MAX);
+        append(&mut fixture, "A", Codec::None);
+        assert!(fixture.log.roll_if_older(0, now()));
+        fixture.flush();
+        compact(&mut fixture, now(), usize::MAX);
     }
-    let snapshots = |house: &House| {
-        let entries = house.disk.read_dir(&house.folder()).unwrap();
+    let snapshots = |fixture: &LogFixture| {
+        let entries = fixture.disk.read_dir(&fixture.partition_dir()).unwrap();
         entries.iter().filter(|entry| entry.name.ends_with(".snapshot")).count()
     };
-    assert!(snapshots(&house) <= house.log.segment_count() + 1, "{}", snapshots(&house));
+    assert!(snapshots(&fixture) <= fixture.log.segment_count() + 1, "{}", snapshots(&fixture));
     // As earlier versions have left them.
     for offset in 1..100 {
-        let path = house.folder().join(format!("{offset:020}.snapshot"));
-        house.disk.open(&path, OpenMode::Create).unwrap();
+        let path = fixture.partition_dir().join(format!("{offset:020}.snapshot"));
+        fixture.disk.open(&path, OpenMode::Create).unwrap();
     }
     simulation.kill(host);
-    let (house, _) = house.restart_on(simulation.world(host).disk).unwrap();
-    assert!(snapshots(&house) <= house.log.segment_count() + 1, "{}", snapshots(&house));
+    let (fixture, _) = fixture.restart_on(simulation.world(host).disk).unwrap();
+    assert!(snapshots(&fixture) <= fixture.log.segment_count() + 1, "{}", snapshots(&fixture));
 }
 
 #[test]
-fn what_was_aborted_takes_the_place_of_nothing() {
-    let mut house = House::new(compacted());
-    append(&mut house, "ABC", Codec::None);
+fn aborted_records_do_not_replace_earlier_values() {
+    let mut fixture = LogFixture::new(compact_config());
+    append(&mut fixture, "ABC", Codec::None);
     let mut aborted = records("Ab", Codec::None).producer(7, 0, 0);
     aborted.transactional = true;
-    house.append(&aborted);
+    fixture.append(&aborted);
     let marker = EndMarker { kind: ControlType::Abort, coordinator_epoch: 0 };
     let marker = BatchBuilder::end_marker(7, 0, marker, NOW_MS);
-    house.log.admit(marker, Origin::Coordinator, LeaderEpoch(0), now()).unwrap();
-    house.log.write(now()).unwrap();
-    (0..40).for_each(|_| append(&mut house, "DEF", Codec::None));
-    compact(&mut house, now(), usize::MAX);
-    let found: Vec<_> =
-        left(&mut house).into_iter().filter(|(_, key)| "ABC".contains(*key)).collect();
-    assert_eq!(found, [(0, 'A'), (1, 'B'), (2, 'C')]);
+    fixture.log.admit(marker, Origin::Coordinator, LeaderEpoch(0), now()).unwrap();
+    fixture.log.write(now()).unwrap();
+    (0..40).for_each(|_| append(&mut fixture, "DEF", Codec::None));
+    compact(&mut fixture, now(), usize::MAX);
+    let actual: Vec<_> =
+        keys_on_disk(&mut fixture).into_iter().filter(|(_, key)| "ABC".contains(*key)).collect();
+    assert_eq!(actual, [(0, 'A'), (1, 'B'), (2, 'C')]);
 }
 
 #[test]
-fn a_log_that_is_cut_meanwhile_ends_the_pass() {
-    let mut house = House::new(compacted());
-    (0..60).for_each(|_| append(&mut house, "ABCDEFGH", Codec::None));
-    let mut job = begin(&mut house, now()).unwrap();
-    let done = job.step().unwrap().unwrap();
-    house.log.compacted(done);
-    assert!(house.log.is_compacted_by(&job));
-    house.log.truncate_fully_and_start_at(1000).unwrap();
-    assert!(!house.log.is_compacted_by(&job));
+fn truncation_cancels_the_pass() {
+    let mut fixture = LogFixture::new(compact_config());
+    (0..60).for_each(|_| append(&mut fixture, "ABCDEFGH", Codec::None));
+    let mut job = start_compaction(&mut fixture, now()).unwrap();
+    let replacement = job.step().unwrap().unwrap();
+    fixture.log.apply_compaction(replacement);
+    assert!(fixture.log.is_compaction_active(&job));
+    fixture.log.truncate_fully_and_start_at(1000).unwrap();
+    assert!(!fixture.log.is_compaction_active(&job));
 }
 
 /// No checksum covers where a batch begins, and behind the last one of a segment none follows that would tell.
 #[test]
-fn a_batch_whose_offset_has_rotted_is_told_and_not_compacted() {
-    let mut house = House::new(compacted());
-    (0..60).for_each(|_| append(&mut house, "ABCDEFGH", Codec::None));
-    let mut job = begin(&mut house, now()).unwrap();
-    let path = house.folder().join("00000000000000000000.log");
-    let last = house.rot_last_offset(&path, |offset| offset | 1 << 60);
-    let told = job.step().map(|_| ());
-    let Err(CompactError::Read(ReadError::Corrupt { position, .. })) = told else {
-        panic!("{told:?}")
+fn corrupt_base_offset_is_reported_and_not_compacted() {
+    let mut fixture = LogFixture::new(compact_config());
+    (0..60).for_each(|_| append(&mut fixture, "ABCDEFGH", Codec::None));
+    let mut job = start_compaction(&mut fixture, now()).unwrap();
+    let path = fixture.partition_dir().join("00000000000000000000.log");
+    let last = fixture.corrupt_last_offset(&path, |offset| offset | 1 << 60);
+    let result = job.step().map(|_| ());
+    let Err(CompactError::Read(ReadError::Corrupt { position, .. })) = result else {
+        panic!("{result:?}")
     };
     assert_eq!(position, last);
 }
 
 /// Where batches were taken out before it, it may as well be an earlier one.
 #[test]
-fn a_batch_whose_offset_has_rotted_is_told_though_nothing_contradicts_it() {
-    let mut house = House::new(compacted());
-    (0..60).for_each(|_| append(&mut house, "ABCDEFGH", Codec::None));
-    compact(&mut house, now(), usize::MAX);
-    (0..60).for_each(|_| append(&mut house, "ABCDEFGH", Codec::None));
-    let mut job = begin(&mut house, now()).unwrap();
-    house.rot_last_offset(&house.folder().join("00000000000000000000.log"), |offset| offset - 1);
-    let told = job.step().map(|_| ());
-    let Err(CompactError::Read(error)) = &told else { panic!("{told:?}") };
-    assert_eq!(error.damaged_from(), Some(0));
+fn corrupt_base_offset_inside_a_gap_is_reported() {
+    let mut fixture = LogFixture::new(compact_config());
+    (0..60).for_each(|_| append(&mut fixture, "ABCDEFGH", Codec::None));
+    compact(&mut fixture, now(), usize::MAX);
+    (0..60).for_each(|_| append(&mut fixture, "ABCDEFGH", Codec::None));
+    let mut job = start_compaction(&mut fixture, now()).unwrap();
+    fixture
+        .corrupt_last_offset(&fixture.partition_dir().join("00000000000000000000.log"), |offset| {
+            offset - 1
+        });
+    let result = job.step().map(|_| ());
+    let Err(CompactError::Read(error)) = &result else { panic!("{result:?}") };
+    assert_eq!(error.corrupt_segment_base(), Some(0));
 }
 
 #[test]
-fn a_pass_that_is_not_wanted_any_more_ends_at_once_and_leaves_nothing() {
-    let mut house = House::new(compacted());
-    (0..60).for_each(|_| append(&mut house, "ABCDEFGH", Codec::None));
-    let mut job = begin(&mut house, now()).unwrap();
-    house.log.interrupt_compaction();
+fn cancelled_pass_stops_immediately_and_leaves_no_files() {
+    let mut fixture = LogFixture::new(compact_config());
+    (0..60).for_each(|_| append(&mut fixture, "ABCDEFGH", Codec::None));
+    let mut job = start_compaction(&mut fixture, now()).unwrap();
+    fixture.log.interrupt_compaction();
     assert!(matches!(job.step(), Err(CompactError::Interrupted)));
-    assert!(!house.log.is_compacted_by(&job));
-    let entries = house.disk.read_dir(&house.folder()).unwrap();
+    assert!(!fixture.log.is_compaction_active(&job));
+    let entries = fixture.disk.read_dir(&fixture.partition_dir()).unwrap();
     assert!(entries.iter().all(|entry| !entry.name.contains("cleaned")), "{entries:?}");
-    house.log.compaction_ended(&job);
-    assert!(begin(&mut house, now()).is_some());
+    fixture.log.finish_compaction(&job);
+    assert!(start_compaction(&mut fixture, now()).is_some());
 }
 
 /// If a pass gave way, none would come to its end where records expire more often than one takes.
 #[test]
-fn retention_waits_for_a_pass_and_comes_before_the_next_one() {
-    let config = LogConfig { delete: true, retention_ms: Some(1000), ..compacted() };
-    let mut house = House::new(config);
-    (0..60).for_each(|_| append(&mut house, "ABCDEFGH", Codec::None));
-    let mut job = begin(&mut house, now()).unwrap();
-    let late = Now { wall_ms: NOW_MS + 5000, ..now() };
+fn retention_waits_for_a_pass_and_runs_before_the_next() {
+    let config = LogConfig { delete: true, retention_ms: Some(1000), ..compact_config() };
+    let mut fixture = LogFixture::new(config);
+    (0..60).for_each(|_| append(&mut fixture, "ABCDEFGH", Codec::None));
+    let mut job = start_compaction(&mut fixture, now()).unwrap();
+    let later = Now { wall_ms: NOW_MS + 5000, ..now() };
     loop {
-        assert!(house.log.retain(late).is_none(), "the pass may replace what is let go of");
-        assert!(house.log.is_compacted_by(&job), "it goes on");
-        let Some(done) = job.step().unwrap() else { break };
-        house.log.compacted(done);
+        assert!(
+            fixture.log.apply_retention(later).is_none(),
+            "the pass may replace what is let go of"
+        );
+        assert!(fixture.log.is_compaction_active(&job), "it goes on");
+        let Some(replacement) = job.step().unwrap() else { break };
+        fixture.log.apply_compaction(replacement);
     }
-    house.log.compaction_ended(&job);
-    assert!(house.log.checkpoint().cleaned > Some(0), "it has come to its end");
-    (0..60).for_each(|_| append(&mut house, "ABCDEFGH", Codec::None));
-    assert!(begin(&mut house, late).is_none(), "none begins meanwhile");
-    house.log.retain(late).unwrap().run().unwrap();
-    assert!(left(&mut house).len() < 10);
-    (0..60).for_each(|_| append(&mut house, "ABCDEFGH", Codec::None));
-    assert!(begin(&mut house, now()).is_some());
+    fixture.log.finish_compaction(&job);
+    assert!(fixture.log.checkpoint().cleaned_offset > Some(0), "it has come to its end");
+    (0..60).for_each(|_| append(&mut fixture, "ABCDEFGH", Codec::None));
+    assert!(start_compaction(&mut fixture, later).is_none(), "none begins meanwhile");
+    fixture.log.apply_retention(later).unwrap().run().unwrap();
+    assert!(keys_on_disk(&mut fixture).len() < 10);
+    (0..60).for_each(|_| append(&mut fixture, "ABCDEFGH", Codec::None));
+    assert!(start_compaction(&mut fixture, now()).is_some());
 }
 
 #[test]
-fn a_pass_waits_for_the_flush_that_has_yet_to_write_indexes() {
-    let mut house = House::new(compacted());
-    while house.log.segment_count() < 2 {
-        house.flush();
-        append(&mut house, "ABCDEFGH", Codec::None);
+fn pass_waits_for_pending_index_flush() {
+    let mut fixture = LogFixture::new(compact_config());
+    while fixture.log.segment_count() < 2 {
+        fixture.flush();
+        append(&mut fixture, "ABCDEFGH", Codec::None);
     }
-    assert!(house.log.compact_job(now(), KEYS_BYTES).is_none());
-    let mut flush = house.log.flush_job().expect("it waits for one");
-    assert!(house.log.compact_job(now(), KEYS_BYTES).is_none());
-    house.log.flushed(flush.run().unwrap());
-    assert!(house.log.compact_job(now(), KEYS_BYTES).is_some());
+    assert!(fixture.log.compact_job(now(), OFFSET_MAP_BYTES).is_none());
+    let mut flush = fixture.log.flush_job().expect("it waits for one");
+    assert!(fixture.log.compact_job(now(), OFFSET_MAP_BYTES).is_none());
+    fixture.log.complete_flush(flush.run().unwrap());
+    assert!(fixture.log.compact_job(now(), OFFSET_MAP_BYTES).is_some());
 }
 
 #[test]
-fn a_read_that_meets_a_pass_finds_what_is_there_or_asks_again() {
-    let mut house = House::new(compacted());
-    (0..60).for_each(|_| append(&mut house, "ABCDEFGH", Codec::None));
-    let mut job = begin(&mut house, now()).unwrap();
-    let before = left(&mut house);
-    let end = house.log.state().end();
-    let ask = |house: &mut House| -> Vec<(Offset, FileRead)> {
+fn read_during_a_swap_is_correct_or_retried() {
+    let mut fixture = LogFixture::new(compact_config());
+    (0..60).for_each(|_| append(&mut fixture, "ABCDEFGH", Codec::None));
+    let mut job = start_compaction(&mut fixture, now()).unwrap();
+    let before = keys_on_disk(&mut fixture);
+    let end = fixture.log.state().end();
+    let plan_reads = |fixture: &mut LogFixture| -> Vec<(Offset, FileRead)> {
         let request = |from| ReadRequest { from, limit: end, max_bytes: 300, at_least_one: true };
-        let read = |from| match house.log.read(request(from)).unwrap() {
-            Read::File(read) => (from, read),
-            Read::Memory(_) | Read::Bucket => panic!("it is on disk alone"),
+        let read = |from| match fixture.log.read(request(from)).unwrap() {
+            ReadSource::File(read) => (from, read),
+            ReadSource::Memory(_) | ReadSource::Remote => panic!("it is on disk alone"),
         };
         (0..end).map(read).collect()
     };
-    let (mut found, mut sent_back) = (0, 0);
+    let (mut succeeded, mut retried) = (0, 0);
     let mut check = |reads: Vec<(Offset, FileRead)>| {
         for (from, read) in reads {
             match read.run() {
-                Ok(pieces) => {
-                    let first = records_of(&pieces).into_iter().find(|(at, _)| *at >= from);
-                    let expected = before.iter().find(|(at, _)| *at >= from);
+                Ok(chunks) => {
+                    let first = records_of(&chunks).into_iter().find(|(offset, _)| *offset >= from);
+                    let expected = before.iter().find(|(offset, _)| *offset >= from);
                     assert_eq!(first.map(|it| it.0), expected.map(|it| it.0), "from {from}");
-                    found += 1;
+                    succeeded += 1;
                 }
-                Err(ReadError::Gone(_)) => sent_back += 1,
+                Err(ReadError::SegmentChanged(_)) => retried += 1,
                 Err(error) => panic!("from {from}: {error}"),
             }
         }
     };
-    let early = ask(&mut house);
-    let done = job.step().unwrap().unwrap();
+    let before_swap = plan_reads(&mut fixture);
+    let replacement = job.step().unwrap().unwrap();
     // The log does not know yet.
-    let meanwhile = ask(&mut house);
-    check(meanwhile);
-    house.log.compacted(done);
-    check(early);
-    assert!(found > 0 && sent_back > 0, "{found}, {sent_back}");
-    assert_eq!(newest(&left(&mut house)), newest(&before));
+    let during_swap = plan_reads(&mut fixture);
+    check(during_swap);
+    fixture.log.apply_compaction(replacement);
+    check(before_swap);
+    assert!(succeeded > 0 && retried > 0, "{succeeded}, {retried}");
+    assert_eq!(latest_offsets(&keys_on_disk(&mut fixture)), latest_offsets(&before));
 }
 
 /// Who copies a compacted log gets gaps; that they are none of damage must be known when the topic is compacted no more.
 #[test]
-fn a_copy_of_a_compacted_log_is_whole_whatever_the_topic_is_now() {
-    let mut leader = House::new(compacted());
+fn follower_keeps_compaction_gaps_after_compaction_is_disabled() {
+    let mut leader = LogFixture::new(compact_config());
     for key in "ABCDEFGHIJKLMNOPQRSTUVWXY0123456789".chars() {
         append(&mut leader, &key.to_string(), Codec::None);
         append(&mut leader, "Z", Codec::None);
     }
     (0..30).for_each(|_| append(&mut leader, "Z", Codec::None));
     compact(&mut leader, now(), usize::MAX);
-    let expected = left(&mut leader);
-    let mut copy = House::new(LogConfig { segment_bytes: 400, ..small() });
-    copy.follow(&mut leader);
-    assert!(copy.log.segment_count() > 5);
-    assert_eq!(left(&mut copy), expected);
-    copy.flush();
-    let (copy, recovered) = copy.kill().unwrap();
-    assert_eq!((recovered.truncated, recovered.missing), (None, 0));
-    let (mut copy, recovered) = copy.close();
-    assert_eq!((recovered.truncated, recovered.missing), (None, 0));
-    assert_eq!(left(&mut copy), expected);
+    let expected = keys_on_disk(&mut leader);
+    let mut follower = LogFixture::new(LogConfig { segment_bytes: 400, ..small_config() });
+    follower.replicate_from(&mut leader);
+    assert!(follower.log.segment_count() > 5);
+    assert_eq!(keys_on_disk(&mut follower), expected);
+    follower.flush();
+    let (follower, report) = follower.kill().unwrap();
+    assert_eq!((report.truncated, report.missing_offsets), (None, 0));
+    let (mut follower, report) = follower.close();
+    assert_eq!((report.truncated, report.missing_offsets), (None, 0));
+    assert_eq!(keys_on_disk(&mut follower), expected);
 }
 
 /// A disk of which nothing more is heard after so many changes of names.
-struct Fuse {
+struct FailingDisk {
     disk: Arc<dyn Disk>,
-    left: AtomicU32,
+    remaining: AtomicU32,
 }
 
-impl Fuse {
-    fn burn(&self) -> io::Result<()> {
-        let less = |left: u32| left.checked_sub(1);
-        let burnt = self.left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, less);
-        burnt.map(drop).map_err(|_| io::Error::other("the power is gone"))
+impl FailingDisk {
+    fn count_operation(&self) -> io::Result<()> {
+        let decrement = |remaining: u32| remaining.checked_sub(1);
+        let updated = self.remaining.fetch_update(Ordering::Relaxed, Ordering::Relaxed, decrement);
+        updated.map(drop).map_err(|_| io::Error::other("the power is gone"))
     }
 }
 
-impl Disk for Fuse {
+impl Disk for FailingDisk {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {
         self.disk.open(path, mode)
     }
     fn remove_file(&self, path: &Path) -> io::Result<()> {
-        self.burn()?;
+        self.count_operation()?;
         self.disk.remove_file(path)
     }
     fn remove_dir_all(&self, path: &Path) -> io::Result<()> {
-        self.burn()?;
+        self.count_operation()?;
         self.disk.remove_dir_all(path)
     }
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        self.burn()?;
+        self.count_operation()?;
         self.disk.rename(from, to)
     }
     fn exchange(&self, from: &Path, to: &Path) -> io::Result<()> {
-        self.burn()?;
+        self.count_operation()?;
         self.disk.exchange(from, to)
     }
     fn create_dir_all(&self, path: &Path) -> io::Result<()> {
@@ -477,7 +495,7 @@ impl Disk for Fuse {
         self.disk.exists(path)
     }
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
-        self.burn()?;
+        self.count_operation()?;
         self.disk.sync_dir(path)
     }
     fn sync_volume(&self, path: &Path) -> io::Result<()> {
@@ -496,61 +514,68 @@ impl Disk for Fuse {
 
 /// A record, that it was deleted, and much else. If a pass has met the deletion, the record is gone, and a late one takes
 /// the deletion out as well.
-fn with_deleted_key(disk: Arc<dyn Disk>, is_met: bool) -> House {
+fn with_deleted_key(disk: Arc<dyn Disk>, is_precompacted: bool) -> LogFixture {
     // Several segments make one.
-    let mut house =
-        House::on(disk, "/data".into(), LogConfig { segment_bytes: 500, ..compacted() });
-    let fill = |house: &mut House| (0..4).for_each(|_| append(house, "CDEF", Codec::None));
-    append(&mut house, "AB", Codec::None);
-    fill(&mut house);
-    append(&mut house, "a", Codec::None);
-    fill(&mut house);
-    if is_met {
-        compact(&mut house, now(), usize::MAX);
-        fill(&mut house);
+    let mut fixture = LogFixture::on_disk(
+        disk,
+        "/data".into(),
+        LogConfig { segment_bytes: 500, ..compact_config() },
+    );
+    let fill = |fixture: &mut LogFixture| (0..4).for_each(|_| append(fixture, "CDEF", Codec::None));
+    append(&mut fixture, "AB", Codec::None);
+    fill(&mut fixture);
+    append(&mut fixture, "a", Codec::None);
+    fill(&mut fixture);
+    if is_precompacted {
+        compact(&mut fixture, now(), usize::MAX);
+        fill(&mut fixture);
     }
-    house.config = Arc::new(compacted());
-    house.log.set_config(house.config.clone());
-    house.flush();
-    house
+    fixture.config = Arc::new(compact_config());
+    fixture.log.set_config(fixture.config.clone());
+    fixture.flush();
+    fixture
 }
 
 #[test]
-fn power_that_goes_at_any_moment_of_a_pass_loses_no_key_and_brings_none_back() {
-    let others = |found: &[(Offset, char)]| {
-        let mut newest = newest(found);
-        newest.remove(&'a');
-        newest
+fn power_loss_during_a_pass_neither_loses_nor_restores_keys() {
+    let other_keys = |actual: &[(Offset, char)]| {
+        let mut latest = latest_offsets(actual);
+        latest.remove(&'a');
+        latest
     };
     let late_ms = NOW_MS + 2 * LogConfig::default().tombstone_retention_ms;
-    for (seed, is_met) in (0..).zip([false, true, false, true]) {
-        for changes in 0.. {
+    for (seed, is_precompacted) in (0..).zip([false, true, false, true]) {
+        for operations in 0.. {
             let simulation = Simulation::new(SimulationOptions::new(seed));
             let host = simulation.add_host("one");
             let disk = simulation.world(host).disk;
-            let fuse = Arc::new(Fuse { disk, left: AtomicU32::new(u32::MAX) });
-            let mut house = with_deleted_key(fuse.clone(), is_met);
-            let expected = others(&left(&mut house));
-            let mut job = begin(&mut house, Now { wall_ms: late_ms, ..now() }).unwrap();
-            fuse.left.store(changes, Ordering::Relaxed);
+            let failing_disk = Arc::new(FailingDisk { disk, remaining: AtomicU32::new(u32::MAX) });
+            let mut fixture = with_deleted_key(failing_disk.clone(), is_precompacted);
+            let expected = other_keys(&keys_on_disk(&mut fixture));
+            let mut job =
+                start_compaction(&mut fixture, Now { wall_ms: late_ms, ..now() }).unwrap();
+            failing_disk.remaining.store(operations, Ordering::Relaxed);
             let is_done = loop {
                 match job.step() {
-                    Ok(Some(done)) => house.log.compacted(done),
+                    Ok(Some(replacement)) => fixture.log.apply_compaction(replacement),
                     Ok(None) => break true,
                     Err(_) => break false,
                 }
             };
             simulation.power_loss(host);
-            let told = format!("seed {seed}, after {changes} changes");
-            let (mut house, recovered) =
-                house.restart_on(simulation.world(host).disk).expect(&told);
-            assert_eq!((recovered.truncated, recovered.missing), (None, 0), "{told}");
-            let found = left(&mut house);
-            let deleted = found.iter().rfind(|(_, key)| key.eq_ignore_ascii_case(&'a'));
-            assert!(deleted.map_or(is_met, |(_, key)| *key == 'a'), "{told}: {found:?}");
-            assert_eq!(others(&found), expected, "{told}");
-            compact(&mut house, now(), usize::MAX);
-            assert_eq!(others(&left(&mut house)), expected, "{told}");
+            let context = format!("seed {seed}, after {operations} changes");
+            let (mut fixture, report) =
+                fixture.restart_on(simulation.world(host).disk).expect(&context);
+            assert_eq!((report.truncated, report.missing_offsets), (None, 0), "{context}");
+            let actual = keys_on_disk(&mut fixture);
+            let deleted = actual.iter().rfind(|(_, key)| key.eq_ignore_ascii_case(&'a'));
+            assert!(
+                deleted.map_or(is_precompacted, |(_, key)| *key == 'a'),
+                "{context}: {actual:?}"
+            );
+            assert_eq!(other_keys(&actual), expected, "{context}");
+            compact(&mut fixture, now(), usize::MAX);
+            assert_eq!(other_keys(&keys_on_disk(&mut fixture)), expected, "{context}");
             if is_done {
                 break;
             }
@@ -561,20 +586,20 @@ fn power_that_goes_at_any_moment_of_a_pass_loses_no_key_and_brings_none_back() {
 /// Older versions stored such batches.
 #[test]
 fn a_tombstone_stays_as_long_as_an_unreadable_batch_precedes_it() {
-    let mut house = House::new(LogConfig { tombstone_retention_ms: 0, ..compacted() });
+    let mut fixture = LogFixture::new(LogConfig { tombstone_retention_ms: 0, ..compact_config() });
     let mut unreadable = records("A", Codec::None).finish();
     // A header count of -1.
     *unreadable.last_mut().unwrap() = 1;
-    batch::stamp(&mut unreadable, 0, 0);
-    batch::stamp_timestamp(&mut unreadable, wire::record::TimestampType::CreateTime, NOW_MS);
-    house.log.admit_replica(&unreadable, now()).unwrap();
-    house.log.write(now()).unwrap();
-    append(&mut house, "a", Codec::None);
+    batch::set_offset_and_epoch(&mut unreadable, 0, 0);
+    batch::set_max_timestamp(&mut unreadable, wire::record::TimestampType::CreateTime, NOW_MS);
+    fixture.log.admit_replica(&unreadable, now()).unwrap();
+    fixture.log.write(now()).unwrap();
+    append(&mut fixture, "a", Codec::None);
     for ms in [0, 10, 20] {
-        (0..30).for_each(|_| append(&mut house, "CD", Codec::None));
-        compact(&mut house, Now { wall_ms: NOW_MS + ms, ..now() }, usize::MAX);
+        (0..30).for_each(|_| append(&mut fixture, "CD", Codec::None));
+        compact(&mut fixture, Now { wall_ms: NOW_MS + ms, ..now() }, usize::MAX);
     }
-    let mut found = Vec::new();
-    keys_of(&house.read(1, 1 << 20).unwrap(), &mut found);
-    assert_eq!(found.first(), Some(&(1, 'a')));
+    let mut actual = Vec::new();
+    collect_keys(&fixture.read(1, 1 << 20).unwrap(), &mut actual);
+    assert_eq!(actual.first(), Some(&(1, 'a')));
 }

@@ -1,15 +1,15 @@
 //! Logs on real and simulated disks. The tests share one executable, because each one costs a link.
 
-mod against_a_model;
 mod append_and_read;
-mod compacted_tiers;
 mod compaction;
-mod copying;
-mod cuts;
+mod compression;
+mod follower_append;
 mod harness;
-mod packing;
+mod model;
 mod recovery;
+mod tiered_compaction;
 mod tiering;
 mod transactions;
+mod truncation;
 mod write_jobs;
 mod zero_copy;

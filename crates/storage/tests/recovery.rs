@@ -6,10 +6,12 @@ use std::io::IoSlice;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use crate::harness::{House, NOW_MS, TOPIC_ID, filled, last_log, now, partition, small};
+use crate::harness::{
+    LogFixture, NOW_MS, TOPIC_ID, filled_log, last_segment, now, partition, small_config,
+};
 use engine::log::LogConfig;
 use engine::log::admit::Origin;
-use engine::log::producers::{PRODUCER_BYTES, PRODUCERS_MIN};
+use engine::log::producers::{GUARANTEED_PRODUCERS, PRODUCER_BYTES};
 use engine::{LeaderEpoch, Now, TopicPartition};
 use storage::{Checkpoint, LogDir, OpenError, PartitionLog, ReadError};
 use world::OpenMode;
@@ -19,74 +21,86 @@ use world::simulated::{Simulation, SimulationOptions};
 const HOUR_MS: i64 = 3_600_000;
 
 #[test]
-fn a_clean_stop_opens_without_verifying() {
-    let mut house = filled(small(), 60);
-    let expected = house.records(0);
-    let (mut house, recovered) = house.close();
-    assert_eq!((recovered.verified_bytes, recovered.truncated), (0, None));
-    assert_eq!(recovered.rebuilt, []);
-    assert_eq!(house.records(0), expected);
-    assert_eq!(house.append(&House::batch(&["x"], NOW_MS)).base_offset, 120);
+fn recovery_after_clean_shutdown_skips_verification() {
+    let mut fixture = filled_log(small_config(), 60);
+    let expected = fixture.records(0);
+    let (mut fixture, report) = fixture.close();
+    assert_eq!((report.verified_bytes, report.truncated), (0, None));
+    assert_eq!(report.rebuilt_indexes, []);
+    assert_eq!(fixture.records(0), expected);
+    assert_eq!(fixture.append(&LogFixture::batch(&["x"], NOW_MS)).base_offset, 120);
     // The marker was consumed.
-    let (house, _) = house.kill().unwrap();
-    assert!(!house.dir.was_clean());
+    let (fixture, _) = fixture.kill().unwrap();
+    assert!(!fixture.dir.was_clean());
 }
 
 #[test]
-fn a_kill_keeps_all_that_was_written_and_verifies_only_what_was_not_flushed() {
-    let mut house = filled(LogConfig { segment_bytes: 1 << 20, ..small() }, 50);
-    house.flush();
+fn kill_keeps_all_writes_and_only_unflushed_data_is_verified() {
+    let mut fixture = filled_log(LogConfig { segment_bytes: 1 << 20, ..small_config() }, 50);
+    fixture.flush();
     for _ in 0..3 {
-        house.append(&House::batch(&["late"], NOW_MS));
+        fixture.append(&LogFixture::batch(&["late"], NOW_MS));
     }
-    let expected = house.records(0);
-    let producers = house.log.producers().clone();
-    let (mut house, recovered) = house.kill().unwrap();
-    assert!(recovered.verified_bytes > 0 && recovered.verified_bytes < 400, "{recovered:?}");
-    assert_eq!(recovered.rebuilt, []);
-    assert_eq!(house.records(0), expected);
-    assert_eq!(house.log.producers(), &producers);
-    assert_eq!(house.log.flushed_offset(), 100);
-    house.flush();
-    assert_eq!(house.log.flushed_offset(), 103);
+    let expected = fixture.records(0);
+    let producers = fixture.log.producers().clone();
+    let (mut fixture, report) = fixture.kill().unwrap();
+    assert!(report.verified_bytes > 0 && report.verified_bytes < 400, "{report:?}");
+    assert_eq!(report.rebuilt_indexes, []);
+    assert_eq!(fixture.records(0), expected);
+    assert_eq!(fixture.log.producers(), &producers);
+    assert_eq!(fixture.log.flushed_offset(), 100);
+    fixture.flush();
+    assert_eq!(fixture.log.flushed_offset(), 103);
 }
 
 #[test]
-fn a_cut_anywhere_in_the_tail_leaves_whole_batches() {
+fn torn_tail_of_any_length_leaves_complete_batches() {
     let size = {
-        let mut house = filled(small(), 4);
-        house.flush();
-        last_log(&house).1
+        let mut fixture = filled_log(small_config(), 4);
+        fixture.flush();
+        last_segment(&fixture).1
     };
-    let one = size / 4;
+    let batch_size = size / 4;
     // Every byte around the batches' edges, and some between: each takes a few real syncs.
-    let near = |cut: &u64| (cut % one) < 3 || (cut % one) > one - 3 || cut.is_multiple_of(29);
-    for cut in (0..=size).filter(near) {
-        let mut house = filled(small(), 2);
-        house.flush();
+    let is_sampled = |truncated_len: &u64| {
+        (truncated_len % batch_size) < 3
+            || (truncated_len % batch_size) > batch_size - 3
+            || truncated_len.is_multiple_of(29)
+    };
+    for truncated_len in (0..=size).filter(is_sampled) {
+        let mut fixture = filled_log(small_config(), 2);
+        fixture.flush();
         for sequence in [4, 6] {
-            let builder = House::batch(&["some value", "other"], NOW_MS).producer(4, 0, sequence);
-            house.append(&builder);
+            let builder =
+                LogFixture::batch(&["some value", "other"], NOW_MS).producer(4, 0, sequence);
+            fixture.append(&builder);
         }
-        house.log.advance_high_watermark(8);
-        house.checkpoint();
-        let (path, len) = last_log(&house);
+        fixture.log.advance_high_watermark(8);
+        fixture.checkpoint();
+        let (path, len) = last_segment(&fixture);
         assert_eq!(len, size);
-        house.disk.open(&path, OpenMode::Write).unwrap().set_len(cut).unwrap();
-        let whole = i64::try_from(cut / one).unwrap() * 2;
-        match house.kill() {
-            Ok((mut house, recovered)) => {
-                assert!(whole >= 4);
-                assert_eq!(house.log.state().end(), whole);
-                assert_eq!(recovered.truncated.is_some(), cut % one != 0);
-                assert_eq!(recovered.missing, 8 - whole, "what was committed is missed");
-                assert_eq!(house.records(0).len(), usize::try_from(whole).unwrap());
-                let next =
-                    House::batch(&["new"], NOW_MS).producer(4, 0, i32::try_from(whole).unwrap());
-                assert_eq!(house.append(&next).base_offset, whole);
+        fixture.disk.open(&path, OpenMode::Write).unwrap().set_len(truncated_len).unwrap();
+        let expected_end = i64::try_from(truncated_len / batch_size).unwrap() * 2;
+        match fixture.kill() {
+            Ok((mut fixture, report)) => {
+                assert!(expected_end >= 4);
+                assert_eq!(fixture.log.state().end(), expected_end);
+                assert_eq!(report.truncated.is_some(), truncated_len % batch_size != 0);
+                assert_eq!(
+                    report.missing_offsets,
+                    8 - expected_end,
+                    "what was committed is missed"
+                );
+                assert_eq!(fixture.records(0).len(), usize::try_from(expected_end).unwrap());
+                let next = LogFixture::batch(&["new"], NOW_MS).producer(
+                    4,
+                    0,
+                    i32::try_from(expected_end).unwrap(),
+                );
+                assert_eq!(fixture.append(&next).base_offset, expected_end);
             }
             Err(error) => {
-                assert!(whole < 4, "{error}");
+                assert!(expected_end < 4, "{error}");
                 assert!(matches!(error, OpenError::Quarantined { recovery_point: 4, .. }));
             }
         }
@@ -95,115 +109,117 @@ fn a_cut_anywhere_in_the_tail_leaves_whole_batches() {
 
 /// A loss of power may take the end of a file, and leave the name of the next one.
 #[test]
-fn an_end_that_is_lost_before_an_empty_segment_is_missed_in_a_compacted_log_too() {
+fn lost_tail_before_an_empty_segment_is_detected_even_if_compacted() {
     for compact in [false, true] {
-        let mut house = House::new(LogConfig { compact, segment_bytes: 400, ..small() });
-        while house.log.segment_count() < 2 {
-            house.append(&House::batch(&["some value"], NOW_MS));
+        let mut fixture =
+            LogFixture::new(LogConfig { compact, segment_bytes: 400, ..small_config() });
+        while fixture.log.segment_count() < 2 {
+            fixture.append(&LogFixture::batch(&["some value"], NOW_MS));
         }
-        let end = house.log.state().end();
-        let (path, one) = last_log(&house);
-        house.disk.open(&path, OpenMode::Write).unwrap().set_len(0).unwrap();
-        let first =
-            house.disk.open(&house.folder().join("00000000000000000000.log"), OpenMode::Write);
+        let end = fixture.log.state().end();
+        let (path, batch_size) = last_segment(&fixture);
+        fixture.disk.open(&path, OpenMode::Write).unwrap().set_len(0).unwrap();
+        let first = fixture
+            .disk
+            .open(&fixture.partition_dir().join("00000000000000000000.log"), OpenMode::Write);
         let first = first.unwrap();
-        first.set_len(first.len().unwrap() - one).unwrap();
-        let another_boot = Arc::new(RealDisk::new(PathBuf::new()));
-        let (mut house, recovered) = house.restart_on(another_boot).unwrap();
-        assert_eq!(recovered.truncated.map(|cut| cut.end), Some(end - 2), "compact: {compact}");
-        assert_eq!(house.records(0).len(), usize::try_from(end - 2).unwrap());
-        assert_eq!(house.append(&House::batch(&["new"], NOW_MS)).base_offset, end - 2);
+        first.set_len(first.len().unwrap() - batch_size).unwrap();
+        let rebooted_disk = Arc::new(RealDisk::new(PathBuf::new()));
+        let (mut fixture, report) = fixture.restart_on(rebooted_disk).unwrap();
+        assert_eq!(report.truncated.map(|tail| tail.end), Some(end - 2), "compact: {compact}");
+        assert_eq!(fixture.records(0).len(), usize::try_from(end - 2).unwrap());
+        assert_eq!(fixture.append(&LogFixture::batch(&["new"], NOW_MS)).base_offset, end - 2);
     }
 }
 
 #[test]
-fn garbage_and_zeros_after_the_end_are_cut_off() {
+fn trailing_garbage_and_zeros_are_truncated() {
     let tails: [&[u8]; 4] = [&[0; 500], &[0xff; 61], b"x", &[0, 0, 0, 0, 0, 0, 0, 8, 0, 0, 0, 49]];
     for tail in tails {
-        let mut house = filled(small(), 5);
-        house.flush();
-        let expected = house.records(0);
-        let (path, len) = last_log(&house);
-        let file = house.disk.open(&path, OpenMode::Write).unwrap();
+        let mut fixture = filled_log(small_config(), 5);
+        fixture.flush();
+        let expected = fixture.records(0);
+        let (path, len) = last_segment(&fixture);
+        let file = fixture.disk.open(&path, OpenMode::Write).unwrap();
         file.write_all_at(&[IoSlice::new(tail)], len).unwrap();
-        let (mut house, recovered) = house.kill().unwrap();
-        let truncated = recovered.truncated.unwrap();
+        let (mut fixture, report) = fixture.kill().unwrap();
+        let truncated = report.truncated.unwrap();
         assert_eq!((truncated.end, truncated.position), (10, len));
         assert_eq!(truncated.bytes, tail.len() as u64);
-        assert_eq!(house.records(0), expected);
-        assert_eq!(last_log(&house).1, len);
+        assert_eq!(fixture.records(0), expected);
+        assert_eq!(last_segment(&fixture).1, len);
     }
 }
 
 #[test]
-fn damage_below_the_recovery_point_is_quarantined_not_cut() {
-    let mut house = filled(small(), 60);
-    house.flush();
-    let (path, len) = last_log(&house);
+fn corruption_below_the_recovery_point_quarantines_the_log() {
+    let mut fixture = filled_log(small_config(), 60);
+    fixture.flush();
+    let (path, len) = last_segment(&fixture);
     // A header near the end of what was flushed.
-    let file = house.disk.open(&path, OpenMode::Write).unwrap();
+    let file = fixture.disk.open(&path, OpenMode::Write).unwrap();
     file.set_len(len - 20).unwrap();
-    let error = house.kill().err().unwrap();
+    let error = fixture.kill().err().unwrap();
     assert!(matches!(error, OpenError::Quarantined { recovery_point: 120, .. }), "{error}");
 }
 
 /// Cut there, the log would lose all that follows; not cut, it would say that it holds records that nobody wrote.
 #[test]
-fn an_offset_that_has_rotted_is_damage_like_any_other() {
+fn corrupt_base_offset_quarantines_the_log() {
     for (is_sealed, bit) in [(true, 8), (true, 60), (false, 8), (false, 60)] {
-        let mut house = filled(small(), 60);
-        house.flush();
-        let first = house.folder().join("00000000000000000000.log");
-        let path = if is_sealed { first } else { last_log(&house).0 };
-        house.rot_last_offset(&path, |offset| offset | 1 << bit);
-        let error = house.kill().err().unwrap();
+        let mut fixture = filled_log(small_config(), 60);
+        fixture.flush();
+        let first = fixture.partition_dir().join("00000000000000000000.log");
+        let path = if is_sealed { first } else { last_segment(&fixture).0 };
+        fixture.corrupt_last_offset(&path, |offset| offset | 1 << bit);
+        let error = fixture.kill().err().unwrap();
         assert!(matches!(error, OpenError::Quarantined { .. }), "{is_sealed} {bit}: {error}");
     }
 }
 
 #[test]
-fn a_lost_segment_below_the_recovery_point_is_quarantined() {
-    let mut house = filled(small(), 60);
-    house.flush();
-    assert!(house.log.segment_count() > 2);
-    let entries = house.disk.read_dir(&house.folder()).unwrap();
+fn missing_segment_below_the_recovery_point_quarantines_the_log() {
+    let mut fixture = filled_log(small_config(), 60);
+    fixture.flush();
+    assert!(fixture.log.segment_count() > 2);
+    let entries = fixture.disk.read_dir(&fixture.partition_dir()).unwrap();
     let logs: Vec<_> = entries.iter().filter(|entry| entry.name.ends_with(".log")).collect();
-    house.disk.remove_file(&house.folder().join(&logs[1].name)).unwrap();
-    assert!(matches!(house.kill().err(), Some(OpenError::Quarantined { .. })));
+    fixture.disk.remove_file(&fixture.partition_dir().join(&logs[1].name)).unwrap();
+    assert!(matches!(fixture.kill().err(), Some(OpenError::Quarantined { .. })));
 }
 
 /// The start after it finds a log that nobody could write to, and that claims no more than it did before.
 #[test]
-fn a_lost_end_is_not_forgotten_by_a_clean_stop() {
+fn quarantine_persists_across_a_clean_shutdown() {
     for is_removed in [false, true] {
-        let mut house = filled(LogConfig { segment_bytes: 1 << 20, ..small() }, 60);
-        house.flush();
-        let (path, _) = last_log(&house);
+        let mut fixture = filled_log(LogConfig { segment_bytes: 1 << 20, ..small_config() }, 60);
+        fixture.flush();
+        let (path, _) = last_segment(&fixture);
         if is_removed {
-            house.disk.remove_file(&path).unwrap();
+            fixture.disk.remove_file(&path).unwrap();
         } else {
-            house.disk.open(&path, OpenMode::Write).unwrap().set_len(0).unwrap();
+            fixture.disk.open(&path, OpenMode::Write).unwrap().set_len(0).unwrap();
         }
         for is_clean in [false, true] {
-            let dir = LogDir::open(house.disk.clone(), &house.root).unwrap();
+            let dir = LogDir::open(fixture.disk.clone(), &fixture.root).unwrap();
             assert_eq!(dir.was_clean(), is_clean);
-            let config = house.config.clone();
+            let config = fixture.config.clone();
             let error = dir.load(&partition(), TOPIC_ID, config, None, NOW_MS).err();
             let is_quarantined =
                 matches!(error, Some(OpenError::Quarantined { recovery_point: 120, .. }));
             assert!(is_quarantined, "{is_removed} {is_clean}: {error:?}");
-            dir.close(&[dir.remembered(&partition()).unwrap()]).unwrap();
+            dir.close(&[dir.stored_checkpoint(&partition()).unwrap()]).unwrap();
         }
     }
 }
 
 /// What was written before a power loss may not be what is found, until somebody has looked at all of it.
 #[test]
-fn a_boot_is_the_same_once_all_logs_were_opened_in_it() {
+fn boot_is_trusted_only_after_its_id_is_recorded() {
     let simulation = Simulation::new(SimulationOptions::new(1));
     let host = simulation.add_host("broker");
     let open = || LogDir::open(simulation.world(host).disk, Path::new("/data")).unwrap();
-    open().trust();
+    open().record_boot_id();
     simulation.kill(host);
     assert!(open().is_same_boot());
     simulation.power_loss(host);
@@ -211,181 +227,189 @@ fn a_boot_is_the_same_once_all_logs_were_opened_in_it() {
         assert!(!open().is_same_boot(), "whoever began before was killed too early");
         simulation.kill(host);
     }
-    open().trust();
+    open().record_boot_id();
     simulation.kill(host);
     assert!(open().is_same_boot());
 }
 
 #[test]
-fn what_was_queued_when_a_log_was_closed_is_no_duplicate_afterwards() {
-    let mut house = filled(small(), 1);
-    let queued = House::batch(&["late"], NOW_MS).producer(4, 0, 2);
-    house.admit(&queued).unwrap();
-    let (mut house, _) = house.close();
-    let again = house.append(&queued);
-    assert!(!again.is_duplicate && again.base_offset == 2, "{again:?}");
+fn batch_discarded_on_close_is_not_a_duplicate_afterwards() {
+    let mut fixture = filled_log(small_config(), 1);
+    let queued = LogFixture::batch(&["late"], NOW_MS).producer(4, 0, 2);
+    fixture.admit(&queued).unwrap();
+    let (mut fixture, _) = fixture.close();
+    let retry = fixture.append(&queued);
+    assert!(!retry.is_duplicate && retry.base_offset == 2, "{retry:?}");
 }
 
 #[test]
-fn a_missing_or_wrong_index_is_built_again() {
+fn missing_or_corrupt_index_is_rebuilt() {
     for damage in ["missing", "cut", "wrong"] {
-        let mut house = filled(small(), 60);
-        let expected = house.records(0);
-        house.flush();
-        let entries = house.disk.read_dir(&house.folder()).unwrap();
+        let mut fixture = filled_log(small_config(), 60);
+        let expected = fixture.records(0);
+        fixture.flush();
+        let entries = fixture.disk.read_dir(&fixture.partition_dir()).unwrap();
         let index = entries.iter().find(|entry| entry.name.ends_with(".index")).unwrap();
         assert!(index.len >= 16);
-        let path = house.folder().join(&index.name);
-        let whole = house.disk.read(&path).unwrap();
-        let file = house.disk.open(&path, OpenMode::Write).unwrap();
+        let path = fixture.partition_dir().join(&index.name);
+        let original = fixture.disk.read(&path).unwrap();
+        let file = fixture.disk.open(&path, OpenMode::Write).unwrap();
         match damage {
-            "missing" => house.disk.remove_file(&path).unwrap(),
+            "missing" => fixture.disk.remove_file(&path).unwrap(),
             "cut" => file.set_len(index.len - 3).unwrap(),
             _ => file.write_all_at(&[IoSlice::new(&[0, 0, 0, 1])], index.len - 4).unwrap(),
         }
-        let (mut house, recovered) = house.kill().unwrap();
-        assert_eq!(recovered.rebuilt.len(), usize::from(damage != "cut"), "{damage}");
-        assert_eq!(house.records(0), expected);
-        house.append(&House::batch(&["x"], NOW_MS));
-        house.flush();
-        let (mut house, recovered) = house.close();
-        assert_eq!(recovered.rebuilt, []);
-        assert_eq!(house.disk.read(&path).unwrap(), whole, "{damage}");
-        assert_eq!(house.records(0)[..120], expected);
+        let (mut fixture, report) = fixture.kill().unwrap();
+        assert_eq!(report.rebuilt_indexes.len(), usize::from(damage != "cut"), "{damage}");
+        assert_eq!(fixture.records(0), expected);
+        fixture.append(&LogFixture::batch(&["x"], NOW_MS));
+        fixture.flush();
+        let (mut fixture, report) = fixture.close();
+        assert_eq!(report.rebuilt_indexes, []);
+        assert_eq!(fixture.disk.read(&path).unwrap(), original, "{damage}");
+        assert_eq!(fixture.records(0)[..120], expected);
     }
 }
 
 /// Thousands of partitions hold little, and each file more takes its time when all begin at once.
 #[test]
-fn an_index_has_no_file_before_its_first_entry() {
-    let indexes = |house: &House| {
-        let entries = house.disk.read_dir(&house.folder()).unwrap();
+fn index_has_no_file_before_its_first_entry() {
+    let indexes = |fixture: &LogFixture| {
+        let entries = fixture.disk.read_dir(&fixture.partition_dir()).unwrap();
         entries.iter().filter(|entry| entry.name.ends_with("index")).count()
     };
-    let mut house = filled(small(), 1);
-    let left_behind = house.folder().join("00000000000000000000.index");
-    house.disk.write_atomic(&left_behind, &[1; 24]).unwrap();
-    house.flush();
-    assert_eq!(indexes(&house), 0);
-    let (house, recovered) = house.close();
-    assert_eq!((indexes(&house), recovered.rebuilt), (0, vec![]));
-    let (mut house, recovered) = house.kill().unwrap();
-    assert_eq!((indexes(&house), recovered.rebuilt), (0, vec![]));
+    let mut fixture = filled_log(small_config(), 1);
+    let stale_index = fixture.partition_dir().join("00000000000000000000.index");
+    fixture.disk.write_atomic(&stale_index, &[1; 24]).unwrap();
+    fixture.flush();
+    assert_eq!(indexes(&fixture), 0);
+    let (fixture, report) = fixture.close();
+    assert_eq!((indexes(&fixture), report.rebuilt_indexes), (0, vec![]));
+    let (mut fixture, report) = fixture.kill().unwrap();
+    assert_eq!((indexes(&fixture), report.rebuilt_indexes), (0, vec![]));
     for _ in 0..4 {
-        house.append(&House::batch(&["enough for an entry"; 8], NOW_MS));
+        fixture.append(&LogFixture::batch(&["enough for an entry"; 8], NOW_MS));
     }
-    house.flush();
-    assert_eq!(indexes(&house), 2);
+    fixture.flush();
+    assert_eq!(indexes(&fixture), 2);
 }
 
 /// As above: most partitions hold little, and a start reads it whole.
 #[test]
-fn a_small_log_has_two_files_and_knows_its_leaders() {
-    let files = |house: &House| house.disk.read_dir(&house.folder()).unwrap().len();
-    let mut house = House::new(LogConfig { index_interval_bytes: 4096, ..small() });
+fn small_log_has_two_files_and_recovers_its_epochs() {
+    let files =
+        |fixture: &LogFixture| fixture.disk.read_dir(&fixture.partition_dir()).unwrap().len();
+    let mut fixture = LogFixture::new(LogConfig { index_interval_bytes: 4096, ..small_config() });
     for epoch in [3, 3, 5, 8] {
-        house.epoch = epoch;
-        house.append(&House::batch(&["one", "two"], NOW_MS));
+        fixture.epoch = epoch;
+        fixture.append(&LogFixture::batch(&["one", "two"], NOW_MS));
     }
-    house.flush();
-    assert_eq!(files(&house), 2);
-    let known = house.log.epochs().clone();
-    assert_eq!(known.starts().len(), 3);
-    let (mut house, _) = house.kill().unwrap();
-    house.flush();
-    assert_eq!((house.log.epochs(), files(&house)), (&known, 2));
+    fixture.flush();
+    assert_eq!(files(&fixture), 2);
+    let expected = fixture.log.epochs().clone();
+    assert_eq!(expected.starts().len(), 3);
+    let (mut fixture, _) = fixture.kill().unwrap();
+    fixture.flush();
+    assert_eq!((fixture.log.epochs(), files(&fixture)), (&expected, 2));
     // What is there has to be right from now on.
-    let (mut house, _) = house.close();
-    house.epoch = 9;
-    house.append(&House::batch(&["three"], NOW_MS));
-    house.flush();
-    let known = house.log.epochs().clone();
-    let (house, _) = house.kill().unwrap();
-    assert_eq!((house.log.epochs(), known.starts().len()), (&known, 4));
+    let (mut fixture, _) = fixture.close();
+    fixture.epoch = 9;
+    fixture.append(&LogFixture::batch(&["three"], NOW_MS));
+    fixture.flush();
+    let expected = fixture.log.epochs().clone();
+    let (fixture, _) = fixture.kill().unwrap();
+    assert_eq!((fixture.log.epochs(), expected.starts().len()), (&expected, 4));
 }
 
 #[test]
-fn who_led_is_known_though_a_log_was_killed_while_it_was_emptied() {
-    let write = |house: &mut House, epoch: i32| {
-        house.epoch = epoch;
+fn epochs_stay_correct_after_a_kill_during_full_truncation() {
+    let write = |fixture: &mut LogFixture, epoch: i32| {
+        fixture.epoch = epoch;
         for _ in 0..12 {
-            house.append(&House::batch(&["some value"], NOW_MS));
+            fixture.append(&LogFixture::batch(&["some value"], NOW_MS));
         }
     };
-    let mut house = House::new(small());
-    write(&mut house, 3);
-    let (house, _) = house.close();
-    house.dir.write_checkpoints(&[house.log.checkpoint_before_start_at(0)]).unwrap();
-    house.disk.remove_file(&last_log(&house).0).unwrap();
-    let (mut house, _) = house.kill().unwrap();
-    write(&mut house, 5);
-    house.flush();
-    let expected = house.records(0);
-    let (mut house, _) = house.kill().unwrap();
-    assert_eq!(house.records(0), expected);
+    let mut fixture = LogFixture::new(small_config());
+    write(&mut fixture, 3);
+    let (fixture, _) = fixture.close();
+    fixture.dir.write_checkpoints(&[fixture.log.checkpoint_before_start_at(0)]).unwrap();
+    fixture.disk.remove_file(&last_segment(&fixture).0).unwrap();
+    let (mut fixture, _) = fixture.kill().unwrap();
+    write(&mut fixture, 5);
+    fixture.flush();
+    let expected = fixture.records(0);
+    let (mut fixture, _) = fixture.kill().unwrap();
+    assert_eq!(fixture.records(0), expected);
 }
 
 #[test]
-fn a_damaged_producer_snapshot_is_passed_over() {
-    let mut house = filled(small(), 60);
-    house.flush();
-    let producers = house.log.producers().clone();
-    let entries = house.disk.read_dir(&house.folder()).unwrap();
+fn corrupt_producer_snapshot_is_skipped() {
+    let mut fixture = filled_log(small_config(), 60);
+    fixture.flush();
+    let producers = fixture.log.producers().clone();
+    let entries = fixture.disk.read_dir(&fixture.partition_dir()).unwrap();
     let newest = entries.iter().rfind(|entry| entry.name.ends_with(".snapshot")).unwrap();
-    let path = house.folder().join(&newest.name);
-    let file = house.disk.open(&path, OpenMode::Write).unwrap();
+    let path = fixture.partition_dir().join(&newest.name);
+    let file = fixture.disk.open(&path, OpenMode::Write).unwrap();
     file.write_all_at(&[IoSlice::new(&[0xaa])], newest.len - 1).unwrap();
-    let (house, _) = house.kill().unwrap();
-    assert_eq!(house.log.producers(), &producers);
+    let (fixture, _) = fixture.kill().unwrap();
+    assert_eq!(fixture.log.producers(), &producers);
 }
 
 /// Each start would else keep them for another day.
 #[test]
-fn who_was_silent_for_a_day_is_forgotten_though_the_broker_was_restarted() {
-    let mut house = House::new(small());
+fn idle_producers_expire_across_a_restart() {
+    let mut fixture = LogFixture::new(small_config());
     for (id, hours) in (0..).zip([25, 25, 25, 23]) {
-        let then = Now { wall_ms: NOW_MS - hours * HOUR_MS, ..now() };
-        let batch = House::batch(&["some value"], then.wall_ms).producer(id, 0, 0).finish();
-        house.log.admit(batch, Origin::Client, LeaderEpoch(0), then).unwrap();
-        house.log.write(then).unwrap();
+        let append_time = Now { wall_ms: NOW_MS - hours * HOUR_MS, ..now() };
+        let batch =
+            LogFixture::batch(&["some value"], append_time.wall_ms).producer(id, 0, 0).finish();
+        fixture.log.admit(batch, Origin::Client, LeaderEpoch(0), append_time).unwrap();
+        fixture.log.write(append_time).unwrap();
     }
-    assert_eq!(house.log.producers().len(), 4);
-    let (house, _) = house.close();
-    let known: Vec<i64> = house.log.producers().iter().map(|(id, _)| id).collect();
-    assert_eq!(known, [3]);
+    assert_eq!(fixture.log.producers().len(), 4);
+    let (fixture, _) = fixture.close();
+    let producer_ids: Vec<i64> = fixture.log.producers().iter().map(|(id, _)| id).collect();
+    assert_eq!(producer_ids, [3]);
 }
 
 /// Who copies old records here writes their times, and tries again like anybody else.
 #[test]
-fn a_batch_is_known_after_a_restart_however_old_its_records_are() {
+fn batch_with_old_timestamps_is_deduplicated_after_a_restart() {
     for is_clean in [false, true] {
-        let mut house = House::new(small());
-        let batch = House::batch(&["old"], NOW_MS - 48 * HOUR_MS).producer(7, 0, 0);
-        house.append(&batch);
-        let mut house = if is_clean { house.close().0 } else { house.kill().unwrap().0 };
-        assert!(house.append(&batch).is_duplicate, "clean: {is_clean}");
+        let mut fixture = LogFixture::new(small_config());
+        let batch = LogFixture::batch(&["old"], NOW_MS - 48 * HOUR_MS).producer(7, 0, 0);
+        fixture.append(&batch);
+        let mut fixture = if is_clean { fixture.close().0 } else { fixture.kill().unwrap().0 };
+        assert!(fixture.append(&batch).is_duplicate, "clean: {is_clean}");
     }
 }
 
 /// Whoever writes under ever new ids would else fill the memory of all replicas, and again with each start.
 #[test]
-fn the_producers_of_many_logs_have_their_memory_together() {
-    const MOST: usize = 4000;
-    const LAST: i64 = 1999;
+fn logs_share_one_producer_memory_budget() {
+    const PRODUCERS_MAX: usize = 4000;
+    const LAST_PRODUCER_ID: i64 = 1999;
     let check = |logs: &[PartitionLog]| {
-        let known: Vec<usize> = logs.iter().map(|log| log.producers().len()).collect();
-        assert!(known.iter().sum::<usize>() <= MOST + known.len() * PRODUCERS_MIN, "{known:?}");
-        assert!(known.iter().all(|known| *known > PRODUCERS_MIN / 2), "{known:?}");
-        assert!(logs.iter().all(|log| log.producers().get(LAST).is_some()), "the newest stay");
+        let counts: Vec<usize> = logs.iter().map(|log| log.producers().len()).collect();
+        assert!(
+            counts.iter().sum::<usize>() <= PRODUCERS_MAX + counts.len() * GUARANTEED_PRODUCERS,
+            "{counts:?}"
+        );
+        assert!(counts.iter().all(|counts| *counts > GUARANTEED_PRODUCERS / 2), "{counts:?}");
+        assert!(
+            logs.iter().all(|log| log.producers().get(LAST_PRODUCER_ID).is_some()),
+            "the newest stay"
+        );
     };
-    let house = House::new(LogConfig::default());
-    house.dir.limit_producers(MOST * PRODUCER_BYTES);
+    let fixture = LogFixture::new(LogConfig::default());
+    fixture.dir.limit_producer_memory(PRODUCERS_MAX * PRODUCER_BYTES);
     let names: Vec<_> = (0..8).map(|index| TopicPartition::new("many", index)).collect();
     let mut logs = Vec::new();
     for name in &names {
-        let mut log = house.dir.create(name, TOPIC_ID, house.config.clone());
-        for id in 0..=LAST {
-            let batch = House::batch(&["a"], NOW_MS).producer(id, 0, 0).finish();
+        let mut log = fixture.dir.create(name, TOPIC_ID, fixture.config.clone());
+        for id in 0..=LAST_PRODUCER_ID {
+            let batch = LogFixture::batch(&["a"], NOW_MS).producer(id, 0, 0).finish();
             log.admit(batch, Origin::Client, LeaderEpoch(0), now()).unwrap();
         }
         log.write(now()).unwrap();
@@ -393,51 +417,52 @@ fn the_producers_of_many_logs_have_their_memory_together() {
     }
     check(&logs);
     drop(logs);
-    let dir = LogDir::open(house.disk.clone(), &house.root).unwrap();
-    dir.limit_producers(MOST * PRODUCER_BYTES);
+    let dir = LogDir::open(fixture.disk.clone(), &fixture.root).unwrap();
+    dir.limit_producer_memory(PRODUCERS_MAX * PRODUCER_BYTES);
     let load = |name: &TopicPartition| {
-        let config = house.config.clone();
+        let config = fixture.config.clone();
         dir.load(name, TOPIC_ID, config, None, NOW_MS).unwrap().0
     };
     check(&names.iter().map(load).collect::<Vec<_>>());
 }
 
 #[test]
-fn leftovers_of_interrupted_removals_go() {
-    let mut house = filled(small(), 10);
-    house.flush();
-    let folder = house.folder();
+fn leftovers_of_interrupted_deletions_are_removed() {
+    let mut fixture = filled_log(small_config(), 10);
+    fixture.flush();
+    let partition_dir = fixture.partition_dir();
     for name in ["00000000000000000000.log.deleted", "00000000000000009999.index", "x.tmp"] {
-        house.disk.open(&folder.join(name), OpenMode::Create).unwrap();
+        fixture.disk.open(&partition_dir.join(name), OpenMode::Create).unwrap();
     }
-    house.disk.create_dir_all(&house.root.join("gone-0.abc-delete")).unwrap();
-    let (house, recovered) = house.kill().unwrap();
-    assert_eq!(recovered.removed.len(), 3);
-    assert!(!house.disk.exists(&house.root.join("gone-0.abc-delete")));
+    fixture.disk.create_dir_all(&fixture.root.join("gone-0.abc-delete")).unwrap();
+    let (fixture, report) = fixture.kill().unwrap();
+    assert_eq!(report.removed_files.len(), 3);
+    assert!(!fixture.disk.exists(&fixture.root.join("gone-0.abc-delete")));
 }
 
 #[test]
-fn a_dir_of_many_partitions_opens_without_holding_files() {
-    let mut house = filled(small(), 2);
+fn loading_many_partitions_leaves_no_files_open() {
+    let mut fixture = filled_log(small_config(), 2);
     let count = 300;
     let mut checkpoints = Vec::new();
     for index in 0..count {
         let partition = TopicPartition::new("many", index);
-        let mut log = house.dir.create(&partition, TOPIC_ID, house.config.clone());
-        let batch = House::batch(&["a"], NOW_MS).finish();
+        let mut log = fixture.dir.create(&partition, TOPIC_ID, fixture.config.clone());
+        let batch = LogFixture::batch(&["a"], NOW_MS).finish();
         log.admit(batch, Origin::Client, LeaderEpoch(0), now()).unwrap();
         log.write(now()).unwrap();
         checkpoints.push(log.checkpoint());
     }
-    house.flush();
-    checkpoints.push(house.log.checkpoint());
-    house.dir.write_checkpoints(&checkpoints).unwrap();
-    let (house, _) = house.kill().unwrap();
-    assert_eq!(house.dir.found().len(), usize::try_from(count).unwrap() + 1);
-    for found in house.dir.found() {
-        assert_eq!(found.topic_id, Some(TOPIC_ID));
-        let config = house.config.clone();
-        let (log, _) = house.dir.load(&found.partition, TOPIC_ID, config, None, NOW_MS).unwrap();
+    fixture.flush();
+    checkpoints.push(fixture.log.checkpoint());
+    fixture.dir.write_checkpoints(&checkpoints).unwrap();
+    let (fixture, _) = fixture.kill().unwrap();
+    assert_eq!(fixture.dir.discovered_partitions().len(), usize::try_from(count).unwrap() + 1);
+    for discovered in fixture.dir.discovered_partitions() {
+        assert_eq!(discovered.topic_id, Some(TOPIC_ID));
+        let config = fixture.config.clone();
+        let (log, _) =
+            fixture.dir.load(&discovered.partition, TOPIC_ID, config, None, NOW_MS).unwrap();
         assert!(log.state().end() > 0);
         assert_eq!(log.open_files(), 0);
     }
@@ -445,105 +470,109 @@ fn a_dir_of_many_partitions_opens_without_holding_files() {
 
 /// Its topic was deleted while the broker was away: the folder is gone, and the checkpoints still tell of it.
 #[test]
-fn a_log_that_is_made_anew_does_not_begin_where_the_one_before_it_did() {
-    let mut house = House::new(small());
-    let gone = Checkpoint {
+fn recreated_log_ignores_the_checkpoint_of_its_predecessor() {
+    let mut fixture = LogFixture::new(small_config());
+    let stale_checkpoint = Checkpoint {
         partition: partition(),
         recovery_point: 1000,
         log_start: 1000,
         high_watermark: 1000,
-        cleaned: None,
+        cleaned_offset: None,
     };
-    house.dir.write_checkpoints(&[gone]).unwrap();
-    house.disk.create_dir_all(&house.folder().with_extension("unknown-stray")).unwrap();
-    house.dir = LogDir::open(house.disk.clone(), &house.root).unwrap();
-    assert!(house.dir.remembered(&partition()).is_some());
+    fixture.dir.write_checkpoints(&[stale_checkpoint]).unwrap();
+    fixture.disk.create_dir_all(&fixture.partition_dir().with_extension("unknown-stray")).unwrap();
+    fixture.dir = LogDir::open(fixture.disk.clone(), &fixture.root).unwrap();
+    assert!(fixture.dir.stored_checkpoint(&partition()).is_some());
     // As a broker does before it opens a log.
-    let found = house.dir.found().iter();
-    let kept: Vec<_> = found.filter_map(|one| house.dir.remembered(&one.partition)).collect();
-    house.dir.write_checkpoints(&kept).unwrap();
-    house.log = house.dir.create(&partition(), TOPIC_ID, house.config.clone());
-    house.append(&House::batch(&["a", "b", "c"], NOW_MS));
-    let expected = house.records(0);
-    house.log.flush_job().unwrap().run().unwrap();
-    let (mut house, recovered) = house.kill().unwrap();
-    assert_eq!((recovered.truncated, house.log.state().start()), (None, 0));
-    assert_eq!(house.records(0), expected);
+    let discovered = fixture.dir.discovered_partitions().iter();
+    let checkpoints: Vec<_> =
+        discovered.filter_map(|entry| fixture.dir.stored_checkpoint(&entry.partition)).collect();
+    fixture.dir.write_checkpoints(&checkpoints).unwrap();
+    fixture.log = fixture.dir.create(&partition(), TOPIC_ID, fixture.config.clone());
+    fixture.append(&LogFixture::batch(&["a", "b", "c"], NOW_MS));
+    let expected = fixture.records(0);
+    fixture.log.flush_job().unwrap().run().unwrap();
+    let (mut fixture, report) = fixture.kill().unwrap();
+    assert_eq!((report.truncated, fixture.log.state().start()), (None, 0));
+    assert_eq!(fixture.records(0), expected);
 }
 
 #[test]
-fn a_folder_of_another_topic_of_the_same_name_is_refused() {
-    let house = filled(small(), 2);
-    let other = wire::Uuid([8; 16]);
-    let config = house.config.clone();
-    let refused = house.dir.load(&partition(), other, config, None, NOW_MS).err().unwrap();
-    assert!(matches!(refused, OpenError::OtherTopic { found, .. } if found == TOPIC_ID));
+fn directory_of_another_topic_with_the_same_name_is_rejected() {
+    let fixture = filled_log(small_config(), 2);
+    let other_topic_id = wire::Uuid([8; 16]);
+    let config = fixture.config.clone();
+    let error = fixture.dir.load(&partition(), other_topic_id, config, None, NOW_MS).err().unwrap();
+    assert!(matches!(error, OpenError::TopicIdMismatch { found, .. } if found == TOPIC_ID));
 }
 
 #[test]
-fn a_recovery_that_looks_at_ends_alone_moves_no_epoch() {
-    let mut house = House::new(small());
+fn scanning_only_segment_tails_preserves_epoch_start_offsets() {
+    let mut fixture = LogFixture::new(small_config());
     for number in 0..120 {
         // Epochs begin in the middle of segments.
-        house.epoch = (number + 11) / 23;
-        house.append(&House::batch(&["value"], NOW_MS));
+        fixture.epoch = (number + 11) / 23;
+        fixture.append(&LogFixture::batch(&["value"], NOW_MS));
         if number == 110 {
-            house.flush();
+            fixture.flush();
         }
     }
-    assert!(house.log.segment_count() > 3);
-    let epochs = house.log.epochs().clone();
-    let (house, _) = house.kill().unwrap();
-    assert_eq!(house.log.epochs().starts(), epochs.starts());
+    assert!(fixture.log.segment_count() > 3);
+    let epochs = fixture.log.epochs().clone();
+    let (fixture, _) = fixture.kill().unwrap();
+    assert_eq!(fixture.log.epochs().starts(), epochs.starts());
 }
 
 /// No checksum covers it, and what the epochs' file says was right when the batch was flushed.
 #[test]
-fn a_leader_epoch_that_has_rotted_is_damage_and_teaches_nothing() {
-    let mut house = House::new(small());
-    house.epoch = 5;
-    let batch = House::batch(&["some value"], NOW_MS);
+fn corrupt_leader_epoch_fails_reads_and_is_not_recorded() {
+    let mut fixture = LogFixture::new(small_config());
+    fixture.epoch = 5;
+    let batch = LogFixture::batch(&["some value"], NOW_MS);
     for _ in 0..60 {
-        house.append(&batch);
+        fixture.append(&batch);
     }
-    house.flush();
-    let epochs = house.log.epochs().clone();
-    let (path, len) = last_log(&house);
+    fixture.flush();
+    let epochs = fixture.log.epochs().clone();
+    let (path, len) = last_segment(&fixture);
     let last = len - batch.finish().len() as u64;
-    let file = house.disk.open(&path, OpenMode::Write).unwrap();
+    let file = fixture.disk.open(&path, OpenMode::Write).unwrap();
     file.write_all_at(&[IoSlice::new(&[3])], last + 15).unwrap();
-    let (mut house, _) = house.kill().unwrap();
-    assert_eq!(house.log.epochs(), &epochs);
-    let refused = house.read(59, 300);
-    assert!(matches!(refused, Err(ReadError::Corrupt { .. })), "{refused:?}");
+    let (mut fixture, _) = fixture.kill().unwrap();
+    assert_eq!(fixture.log.epochs(), &epochs);
+    let result = fixture.read(59, 300);
+    assert!(matches!(result, Err(ReadError::Corrupt { .. })), "{result:?}");
 }
 
 /// Where no checkpoint tells of the new start yet, the log begins before the first epoch that is known.
 #[test]
-fn epochs_begin_where_they_did_though_the_log_starts_later() {
+fn epoch_start_offsets_survive_advancing_the_log_start() {
     // Within the first segment's only batch, and behind two segments.
     for start in [5, 47] {
         for is_clean in [true, false] {
-            let mut house = House::new(small());
+            let mut fixture = LogFixture::new(small_config());
             let large = "x".repeat(185);
-            house.append(&House::batch(&[large.as_str(); 10], NOW_MS));
+            fixture.append(&LogFixture::batch(&[large.as_str(); 10], NOW_MS));
             for number in 10..90 {
-                house.epoch = number / 15;
-                house.append(&House::batch(&["value"], NOW_MS));
+                fixture.epoch = number / 15;
+                fixture.append(&LogFixture::batch(&["value"], NOW_MS));
             }
-            house.flush();
-            assert!(house.log.segment_count() > 3);
-            house.log.advance_start(start);
-            let epochs = house.log.epochs().clone();
-            let (mut house, start) = if is_clean {
-                (house.close().0, start)
+            fixture.flush();
+            assert!(fixture.log.segment_count() > 3);
+            fixture.log.advance_start(start);
+            let epochs = fixture.log.epochs().clone();
+            let (mut fixture, start) = if is_clean {
+                (fixture.close().0, start)
             } else {
-                house.log.flush_job().unwrap().run().unwrap();
-                (house.kill().unwrap().0, 0)
+                fixture.log.flush_job().unwrap().run().unwrap();
+                (fixture.kill().unwrap().0, 0)
             };
-            assert_eq!(house.log.epochs().starts(), epochs.starts(), "{start} {is_clean}");
-            let left = usize::try_from(90 - start).unwrap();
-            assert_eq!((house.log.state().start(), house.records(start).len()), (start, left));
+            assert_eq!(fixture.log.epochs().starts(), epochs.starts(), "{start} {is_clean}");
+            let remaining = usize::try_from(90 - start).unwrap();
+            assert_eq!(
+                (fixture.log.state().start(), fixture.records(start).len()),
+                (start, remaining)
+            );
         }
     }
 }

@@ -6,107 +6,112 @@ use engine::LeaderEpoch;
 use engine::log::admit::Origin;
 use wire::record::{BatchBuilder, ControlType, EndMarker};
 
-use crate::harness::{House, NOW_MS, now, small};
+use crate::harness::{LogFixture, NOW_MS, now, small_config};
 
 /// Appends transactions of one record and one marker each.
-fn append(house: &mut House, count: usize, kind: ControlType) {
+fn append(fixture: &mut LogFixture, count: usize, kind: ControlType) {
     for _ in 0..count {
-        let epoch = i16::try_from(house.log.state().end()).unwrap();
-        let mut batch = House::batch(&["value"], NOW_MS).producer(5, epoch, 0);
+        let epoch = i16::try_from(fixture.log.state().end()).unwrap();
+        let mut batch = LogFixture::batch(&["value"], NOW_MS).producer(5, epoch, 0);
         batch.transactional = true;
-        house.append(&batch);
+        fixture.append(&batch);
         let marker = EndMarker { kind, coordinator_epoch: 0 };
         let marker = BatchBuilder::end_marker(5, epoch + 1, marker, NOW_MS);
-        house.log.admit(marker, Origin::Coordinator, LeaderEpoch(0), now()).unwrap();
-        house.log.write(now()).unwrap();
+        fixture.log.admit(marker, Origin::Coordinator, LeaderEpoch(0), now()).unwrap();
+        fixture.log.write(now()).unwrap();
     }
 }
 
-fn aborted(house: &House) -> usize {
-    house.log.search_aborted(0, i64::MAX).map_or(0, |search| search.run().unwrap().len())
+fn aborted_count(fixture: &LogFixture) -> usize {
+    fixture.log.search_aborted(0, i64::MAX).map_or(0, |search| search.run().unwrap().len())
 }
 
 #[test]
 fn unflushed_aborts_survive_a_kill() {
-    let mut house = House::new(small());
-    append(&mut house, 20, ControlType::Abort);
-    house.flush();
-    append(&mut house, 20, ControlType::Abort);
-    let (house, _) = house.kill().unwrap();
-    assert_eq!(aborted(&house), 40);
-    assert_eq!(aborted(&house.close().0), 40);
+    let mut fixture = LogFixture::new(small_config());
+    append(&mut fixture, 20, ControlType::Abort);
+    fixture.flush();
+    append(&mut fixture, 20, ControlType::Abort);
+    let (fixture, _) = fixture.kill().unwrap();
+    assert_eq!(aborted_count(&fixture), 40);
+    assert_eq!(aborted_count(&fixture.close().0), 40);
 }
 
 #[test]
 fn truncation_keeps_earlier_aborts_and_drops_later_ones_across_a_kill() {
     for is_flushed in [false, true] {
-        let mut house = House::new(small());
-        append(&mut house, 40, ControlType::Abort);
+        let mut fixture = LogFixture::new(small_config());
+        append(&mut fixture, 40, ControlType::Abort);
         if is_flushed {
-            house.flush();
+            fixture.flush();
         }
-        house.dir.write_checkpoints(&[house.log.checkpoint_before_cut(60)]).unwrap();
-        house.log.truncate_to(60).unwrap();
-        append(&mut house, 10, ControlType::Commit);
-        assert_eq!(aborted(&house.kill().unwrap().0), 30);
+        fixture.dir.write_checkpoints(&[fixture.log.checkpoint_before_truncation(60)]).unwrap();
+        fixture.log.truncate_to(60).unwrap();
+        append(&mut fixture, 10, ControlType::Commit);
+        assert_eq!(aborted_count(&fixture.kill().unwrap().0), 30);
     }
 }
 
 #[test]
 fn a_malformed_index_is_rebuilt() {
     for content in [&[0; 68][..], &[1; 5]] {
-        let mut house = House::new(small());
-        append(&mut house, 40, ControlType::Abort);
-        house.flush();
-        let path = house.folder().join("00000000000000000000.txnindex");
-        house.disk.write_atomic(&path, content).unwrap();
-        assert_eq!(aborted(&house.kill().unwrap().0), 40);
+        let mut fixture = LogFixture::new(small_config());
+        append(&mut fixture, 40, ControlType::Abort);
+        fixture.flush();
+        let path = fixture.partition_dir().join("00000000000000000000.txnindex");
+        fixture.disk.write_atomic(&path, content).unwrap();
+        assert_eq!(aborted_count(&fixture.kill().unwrap().0), 40);
     }
 }
 
 #[test]
 fn a_search_lists_only_the_aborts_of_the_returned_records() {
-    let mut house = House::new(small());
-    append(&mut house, 40, ControlType::Abort);
-    house.flush();
+    let mut fixture = LogFixture::new(small_config());
+    append(&mut fixture, 40, ControlType::Abort);
+    fixture.flush();
     for from in (0..76).step_by(2) {
-        let found = house.log.search_aborted(from, 80).unwrap().up_to(from + 4).run().unwrap();
-        assert!(found.iter().map(|it| it.first_offset).eq([from, from + 2]), "{found:?}");
+        let transactions =
+            fixture.log.search_aborted(from, 80).unwrap().up_to(from + 4).run().unwrap();
+        assert!(
+            transactions.iter().map(|it| it.first_offset).eq([from, from + 2]),
+            "{transactions:?}"
+        );
     }
 }
 
 #[test]
 fn a_changed_or_missing_index_fails_reads_and_is_rebuilt() {
-    for (kind, is_removed) in
+    for (extension, is_removed) in
         ["txnindex", "txncopy"].into_iter().flat_map(|it| [(it, true), (it, false)])
     {
-        let mut house = House::new(small());
-        append(&mut house, 40, ControlType::Abort);
-        house.flush();
-        let search = |house: &House| house.log.search_aborted(0, 80).unwrap().run();
-        let expected = search(&house).unwrap();
-        let path = house.folder().join(format!("{:020}.{kind}", 0));
-        let mut bytes = house.disk.read(&path).unwrap();
+        let mut fixture = LogFixture::new(small_config());
+        append(&mut fixture, 40, ControlType::Abort);
+        fixture.flush();
+        let search = |fixture: &LogFixture| fixture.log.search_aborted(0, 80).unwrap().run();
+        let expected = search(&fixture).unwrap();
+        let path = fixture.partition_dir().join(format!("{:020}.{extension}", 0));
+        let mut bytes = fixture.disk.read(&path).unwrap();
         // The last byte of the first producer id.
         bytes[9] ^= 1;
-        house.disk.write_atomic(&path, &bytes).unwrap();
+        fixture.disk.write_atomic(&path, &bytes).unwrap();
         if is_removed {
-            house.disk.remove_file(&path).unwrap();
+            fixture.disk.remove_file(&path).unwrap();
         }
-        assert!(search(&house).is_err());
-        let (house, _) = house.close();
-        assert_eq!(search(&house).unwrap(), expected);
-        assert_eq!(search(&house.close().0).unwrap(), expected);
+        assert!(search(&fixture).is_err());
+        let (fixture, _) = fixture.close();
+        assert_eq!(search(&fixture).unwrap(), expected);
+        assert_eq!(search(&fixture.close().0).unwrap(), expected);
     }
 }
 
 /// Deletes or empties the files of a stopped log that have these extensions.
-fn lose(house: &House, kinds: &[&str], keeps_names: bool) {
-    for entry in house.disk.read_dir(&house.folder()).unwrap() {
-        let path = house.folder().join(&entry.name);
-        match kinds.iter().any(|kind| path.extension().is_some_and(|it| it == *kind)) {
-            true if keeps_names => house.disk.write_atomic(&path, &[]).unwrap(),
-            true => house.disk.remove_file(&path).unwrap(),
+fn erase_files(fixture: &LogFixture, extensions: &[&str], keeps_empty_files: bool) {
+    for entry in fixture.disk.read_dir(&fixture.partition_dir()).unwrap() {
+        let path = fixture.partition_dir().join(&entry.name);
+        match extensions.iter().any(|extension| path.extension().is_some_and(|it| it == *extension))
+        {
+            true if keeps_empty_files => fixture.disk.write_atomic(&path, &[]).unwrap(),
+            true => fixture.disk.remove_file(&path).unwrap(),
             false => {}
         }
     }
@@ -116,57 +121,59 @@ const ALL_INDEXES: [&str; 4] = ["index", "timeindex", "txnindex", "txncopy"];
 
 #[test]
 fn deleted_or_emptied_indexes_are_rebuilt() {
-    for (kinds, keeps_names) in
+    for (extensions, keeps_empty_files) in
         [(&ALL_INDEXES[..], false), (&ALL_INDEXES[2..], true), (&ALL_INDEXES[2..], false)]
     {
-        let mut house = House::new(small());
-        append(&mut house, 40, ControlType::Abort);
-        let (house, _) = house.close();
-        lose(&house, kinds, keeps_names);
-        let (house, _) = house.kill().unwrap();
-        assert_eq!(aborted(&house), 40);
-        assert_eq!(aborted(&house.close().0), 40);
+        let mut fixture = LogFixture::new(small_config());
+        append(&mut fixture, 40, ControlType::Abort);
+        let (fixture, _) = fixture.close();
+        erase_files(&fixture, extensions, keeps_empty_files);
+        let (fixture, _) = fixture.kill().unwrap();
+        assert_eq!(aborted_count(&fixture), 40);
+        assert_eq!(aborted_count(&fixture.close().0), 40);
     }
 }
 
 #[test]
 fn a_repair_restores_a_damaged_abort_marker() {
-    let mut house = House::new(small());
-    append(&mut house, 1, ControlType::Abort);
-    append(&mut house, 1, ControlType::Commit);
-    let (house, _) = house.close();
-    let (folder, path) = (house.folder(), house.folder().join("00000000000000000000.log"));
-    let mut bytes = house.disk.read(&path).unwrap();
+    let mut fixture = LogFixture::new(small_config());
+    append(&mut fixture, 1, ControlType::Abort);
+    append(&mut fixture, 1, ControlType::Commit);
+    let (fixture, _) = fixture.close();
+    let (partition_dir, path) =
+        (fixture.partition_dir(), fixture.partition_dir().join("00000000000000000000.log"));
+    let mut bytes = fixture.disk.read(&path).unwrap();
     let marker = wire::record::Header::parse(&bytes).unwrap().size;
     bytes[marker + 65] ^= 1;
-    house.disk.write_atomic(&path, &bytes).unwrap();
-    let repair = storage::repair::Repair::plan(&*house.disk, &folder).unwrap();
+    fixture.disk.write_atomic(&path, &bytes).unwrap();
+    let repair = storage::repair::Repair::plan(&*fixture.disk, &partition_dir).unwrap();
     assert_eq!(repair.damage.len(), 1);
     repair.remove_damage().unwrap();
     drop(repair);
-    let (house, _) = house.kill().unwrap();
-    assert_eq!(aborted(&house), 1);
+    let (fixture, _) = fixture.kill().unwrap();
+    assert_eq!(aborted_count(&fixture), 1);
     // A follower has only the batches.
-    lose(&house, &ALL_INDEXES, false);
-    assert_eq!(aborted(&house.kill().unwrap().0), 1);
+    erase_files(&fixture, &ALL_INDEXES, false);
+    assert_eq!(aborted_count(&fixture.kill().unwrap().0), 1);
 }
 
 #[test]
 fn a_repair_aborts_a_transaction_whose_marker_was_damaged_before_it_was_indexed() {
-    let mut house = House::new(small());
-    append(&mut house, 1, ControlType::Commit);
-    let (mut house, _) = house.close();
-    append(&mut house, 1, ControlType::Abort);
-    append(&mut house, 1, ControlType::Commit);
-    let (folder, path) = (house.folder(), house.folder().join("00000000000000000000.log"));
-    let mut bytes = house.disk.read(&path).unwrap();
+    let mut fixture = LogFixture::new(small_config());
+    append(&mut fixture, 1, ControlType::Commit);
+    let (mut fixture, _) = fixture.close();
+    append(&mut fixture, 1, ControlType::Abort);
+    append(&mut fixture, 1, ControlType::Commit);
+    let (partition_dir, path) =
+        (fixture.partition_dir(), fixture.partition_dir().join("00000000000000000000.log"));
+    let mut bytes = fixture.disk.read(&path).unwrap();
     let before = wire::record::Batches::new(&bytes).take(3);
     let marker: usize = before.map(|it| it.unwrap().header().size).sum();
     bytes[marker + 65] ^= 1;
-    house.disk.write_atomic(&path, &bytes).unwrap();
-    let repair = storage::repair::Repair::plan(&*house.disk, &folder).unwrap();
+    fixture.disk.write_atomic(&path, &bytes).unwrap();
+    let repair = storage::repair::Repair::plan(&*fixture.disk, &partition_dir).unwrap();
     assert!(repair.damage[0].problem.ends_with("aborts 1 open transaction(s)"));
     repair.remove_damage().unwrap();
     drop(repair);
-    assert_eq!(aborted(&house.kill().unwrap().0), 1);
+    assert_eq!(aborted_count(&fixture.kill().unwrap().0), 1);
 }

@@ -25,19 +25,19 @@ pub struct Java {
 
 impl Java {
     /// Finds Java, fetches what is missing, and compiles the oracle into `scratch`.
-    pub fn prepare(scratch: &Path) -> anyhow::Result<Self> {
+    pub fn prepare(out_dir: &Path) -> anyhow::Result<Self> {
         run(Command::new("javac").arg("-version"))?;
-        let jars = jars()?;
+        let jars = jar_dir()?;
         let class_path = format!("{}/*", jars.display());
         let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("java/Oracle.java");
-        run(Command::new("javac").arg("-cp").arg(&class_path).arg("-d").arg(scratch).arg(source))?;
-        Ok(Self { class_path: format!("{class_path}:{}", scratch.display()) })
+        run(Command::new("javac").arg("-cp").arg(&class_path).arg("-d").arg(out_dir).arg(source))?;
+        Ok(Self { class_path: format!("{class_path}:{}", out_dir.display()) })
     }
 
     /// Runs one of the oracle's commands; gives its output.
-    pub fn oracle(&self, arguments: &[&str]) -> anyhow::Result<String> {
-        let java = ["-XX:+UseSerialGC", "-Xmx768m", "-cp", &self.class_path, "Oracle"];
-        let output = run(Command::new("java").args(java).args(arguments))?;
+    pub fn run_oracle(&self, arguments: &[&str]) -> anyhow::Result<String> {
+        let jvm_args = ["-XX:+UseSerialGC", "-Xmx768m", "-cp", &self.class_path, "Oracle"];
+        let output = run(Command::new("java").args(jvm_args).args(arguments))?;
         Ok(String::from_utf8(output.stdout)?)
     }
 }
@@ -54,7 +54,7 @@ fn run(command: &mut Command) -> anyhow::Result<Output> {
 }
 
 /// The folder with the jars: the one of `cargo xtask codegen`.
-fn jars() -> anyhow::Result<PathBuf> {
+fn jar_dir() -> anyhow::Result<PathBuf> {
     let cache = match std::env::var_os("KLAMM_CACHE") {
         Some(cache) => PathBuf::from(cache),
         None => {
@@ -62,16 +62,16 @@ fn jars() -> anyhow::Result<PathBuf> {
             Path::new(&home).join(".cache/klamm")
         }
     };
-    let folder = cache.join("kafka-4.4.0");
+    let dir = cache.join("kafka-4.4.0");
     for artifact in ARTIFACTS {
         let mut parts = artifact.split(':').skip(1);
         let (name, version) = (parts.next().unwrap_or(""), parts.next().unwrap_or(""));
-        if !folder.join(format!("{name}-{version}.jar")).exists() {
+        if !dir.join(format!("{name}-{version}.jar")).exists() {
             run(Command::new("mvn")
                 .args(["-q", "-B", "dependency:copy"])
                 .arg(format!("-Dartifact={artifact}"))
-                .arg(format!("-DoutputDirectory={}", folder.display())))?;
+                .arg(format!("-DoutputDirectory={}", dir.display())))?;
         }
     }
-    Ok(folder)
+    Ok(dir)
 }

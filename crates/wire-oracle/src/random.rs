@@ -21,7 +21,7 @@ pub enum Style {
 
 impl Style {
     /// The style of the value with number `n`: one of each, then random ones.
-    pub fn of(n: u64) -> Self {
+    pub fn for_index(n: u64) -> Self {
         match n {
             0 => Self::Null,
             1 => Self::Empty,
@@ -34,9 +34,9 @@ impl Style {
 
 /// Splitmix64: small, and the same on every machine.
 #[derive(Clone, Debug)]
-struct Dice(u64);
+struct Rng(u64);
 
-impl Dice {
+impl Rng {
     fn next(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut z = self.0;
@@ -58,35 +58,36 @@ impl Dice {
 pub fn value(entry: &Entry, version: i16, style: Style, seed: u64) -> Vec<u8> {
     let flexible = version >= entry.twins.ours.flexible_from;
     let salt = entry.name().bytes().fold(seed, |h, b| h.wrapping_mul(31) ^ u64::from(b));
-    let mut maker = Maker {
+    let mut generator = Generator {
         structs: &entry.structs,
         version,
         flexible,
         style,
-        dice: Dice(salt.wrapping_add(version.cast_unsigned().into())),
+        rng: Rng(salt.wrapping_add(version.cast_unsigned().into())),
         depth: 0,
     };
     let mut out = Vec::new();
-    maker.structure(&entry.structs[0], &mut out);
+    generator.write_struct(&entry.structs[0], &mut out);
     out
 }
 
-struct Maker<'a> {
+struct Generator<'a> {
     structs: &'a [Struct],
     version: i16,
     flexible: bool,
     style: Style,
-    dice: Dice,
+    rng: Rng,
     /// How many structs we are inside of: arrays get shorter.
     depth: u64,
 }
 
-impl Maker<'_> {
-    fn structure(&mut self, of: &Struct, out: &mut Vec<u8>) {
+impl Generator<'_> {
+    fn write_struct(&mut self, definition: &Struct, out: &mut Vec<u8>) {
         self.depth += 1;
-        let here = of.fields.iter().filter(|field| field.versions.has(self.version));
+        let present =
+            definition.fields.iter().filter(|field| field.versions.contains(self.version));
         let (mut tagged, regular): (Vec<_>, Vec<_>) =
-            here.partition(|field| field.tagged.has(self.version));
+            present.partition(|field| field.tagged.contains(self.version));
         for field in regular {
             self.field(field, out);
         }
@@ -101,7 +102,7 @@ impl Maker<'_> {
     fn tags(&mut self, known: &[&Field], out: &mut Vec<u8>) {
         let mut fields = Vec::new();
         for field in known {
-            if self.style == Style::Random && self.dice.one_in(3) {
+            if self.style == Style::Random && self.rng.one_in(3) {
                 continue;
             }
             let mut content = Vec::new();
@@ -113,12 +114,12 @@ impl Maker<'_> {
         let unknown = match self.style {
             Style::Null | Style::Empty => 0,
             Style::Maximum | Style::Minimum => 1,
-            Style::Random => self.dice.below(6).saturating_sub(3),
+            Style::Random => self.rng.below(6).saturating_sub(3),
         };
         let mut tag = 100;
         for _ in 0..unknown {
-            tag += 1 + u32::try_from(self.dice.below(90_000)).expect("fits");
-            let len = self.dice.below(20);
+            tag += 1 + u32::try_from(self.rng.below(90_000)).expect("fits");
+            let len = self.rng.below(20);
             fields.push((tag, (0..len).map(|_| self.byte()).collect()));
         }
         uvarint(out, fields.len() as u64);
@@ -130,37 +131,37 @@ impl Maker<'_> {
     }
 
     fn byte(&mut self) -> u8 {
-        self.dice.next().to_le_bytes()[0]
+        self.rng.next().to_le_bytes()[0]
     }
 
     fn is_null(&mut self, field: &Field) -> bool {
-        field.nullable.has(self.version)
+        field.nullable.contains(self.version)
             && match self.style {
                 Style::Null => true,
                 Style::Empty | Style::Maximum => false,
-                Style::Minimum => self.dice.one_in(2),
-                Style::Random => self.dice.one_in(3),
+                Style::Minimum => self.rng.one_in(2),
+                Style::Random => self.rng.one_in(3),
             }
     }
 
     fn field(&mut self, field: &Field, out: &mut Vec<u8>) {
-        let kept = self.flexible;
-        self.flexible = kept && !field.never_flexible;
+        let was_flexible = self.flexible;
+        self.flexible = was_flexible && !field.never_flexible;
         if self.is_null(field) {
             self.null(field, out);
         } else {
-            if let (Type::Struct(_), true) = (&field.ty, field.nullable.has(self.version)) {
+            if let (Type::Struct(_), true) = (&field.ty, field.nullable.contains(self.version)) {
                 out.push(1);
             }
             self.value(&field.ty, out);
         }
-        self.flexible = kept;
+        self.flexible = was_flexible;
     }
 
     fn null(&self, field: &Field, out: &mut Vec<u8>) {
         match field.ty {
             // A struct in a tagged field says so by a variable-length number: 0, else 1.
-            Type::Struct(_) if field.tagged.has(self.version) => out.push(0),
+            Type::Struct(_) if field.tagged.contains(self.version) => out.push(0),
             Type::Struct(_) => out.push(0xff),
             _ if self.flexible => out.push(0),
             Type::Str => out.extend([0xff; 2]),
@@ -175,8 +176,8 @@ impl Maker<'_> {
             Style::Empty => 1,
             Style::Maximum => largest >> (64 - 8 * bytes),
             Style::Minimum => 1 << (8 * bytes - 1),
-            Style::Random if self.dice.one_in(3) => self.dice.below(100),
-            Style::Random => self.dice.next(),
+            Style::Random if self.rng.one_in(3) => self.rng.below(100),
+            Style::Random => self.rng.next(),
         };
         out.extend(&bits.to_be_bytes()[8 - bytes..]);
     }
@@ -196,7 +197,7 @@ impl Maker<'_> {
             Type::Bool => match self.style {
                 Style::Null | Style::Minimum => out.push(0),
                 Style::Empty | Style::Maximum => out.push(1),
-                Style::Random => out.push(u8::from(self.dice.one_in(2))),
+                Style::Random => out.push(u8::from(self.rng.one_in(2))),
             },
             Type::I8 => self.number(1, out),
             Type::I16 | Type::U16 => self.number(2, out),
@@ -217,15 +218,15 @@ impl Maker<'_> {
                     Style::Null | Style::Empty => 0,
                     Style::Maximum => 2000,
                     Style::Minimum => 1,
-                    Style::Random => self.dice.below(300),
+                    Style::Random => self.rng.below(300),
                 };
                 let bytes: Vec<u8> = (0..len).map(|_| self.byte()).collect();
                 self.len(bytes.len(), false, out);
                 out.extend(bytes);
             }
-            Type::Struct(at) => {
+            Type::Struct(index) => {
                 let structs = self.structs;
-                self.structure(&structs[*at], out);
+                self.write_struct(&structs[*index], out);
             }
             Type::Array(element) => {
                 let count = match self.style {
@@ -233,7 +234,7 @@ impl Maker<'_> {
                     Style::Maximum if self.depth == 1 => 3,
                     Style::Maximum => 2,
                     Style::Minimum => 1,
-                    Style::Random => self.dice.below(4_u64.saturating_sub(self.depth) + 2),
+                    Style::Random => self.rng.below(4_u64.saturating_sub(self.depth) + 2),
                 };
                 self.len(usize::try_from(count).expect("small"), false, out);
                 for _ in 0..count {
@@ -251,7 +252,7 @@ impl Maker<'_> {
             Style::Maximum => f64::MAX,
             Style::Minimum => f64::MIN,
             Style::Random => {
-                f64::from(u32::try_from(self.dice.below(1 << 32)).expect("fits")) / 1024.0
+                f64::from(u32::try_from(self.rng.below(1 << 32)).expect("fits")) / 1024.0
             }
         };
         out.extend(value.to_be_bytes());
@@ -262,13 +263,13 @@ impl Maker<'_> {
             Style::Null | Style::Empty => 0,
             Style::Minimum => 1,
             // The longest string there is, now and then: a message of such strings takes its time.
-            Style::Maximum if self.dice.one_in(60) => return "m".repeat(i16::MAX as usize),
+            Style::Maximum if self.rng.one_in(60) => return "m".repeat(i16::MAX as usize),
             Style::Maximum => 130,
-            Style::Random => self.dice.below(20),
+            Style::Random => self.rng.below(20),
         };
         let alphabet = ['a', 'B', '7', '-', '.', '"', '\\', '\n', '\0', ' ', '\'', 'ß', '字', '🦀'];
-        let at = |dice: &mut Dice| usize::try_from(dice.below(alphabet.len() as u64));
-        (0..len).map(|_| alphabet[at(&mut self.dice).expect("small")]).collect()
+        let random_index = |rng: &mut Rng| usize::try_from(rng.below(alphabet.len() as u64));
+        (0..len).map(|_| alphabet[random_index(&mut self.rng).expect("small")]).collect()
     }
 
     /// The bytes of a tagged field's default.
@@ -278,16 +279,16 @@ impl Maker<'_> {
             self.null(field, &mut out);
             return out;
         }
-        if let (Type::Struct(_), true) = (&field.ty, field.nullable.has(self.version)) {
+        if let (Type::Struct(_), true) = (&field.ty, field.nullable.contains(self.version)) {
             out.push(1);
         }
         match &field.ty {
-            Type::Struct(at) => {
-                let fields = self.structs[*at].fields.iter();
-                let here = fields.filter(|field| {
-                    field.versions.has(self.version) && !field.tagged.has(self.version)
+            Type::Struct(index) => {
+                let fields = self.structs[*index].fields.iter();
+                let present = fields.filter(|field| {
+                    field.versions.contains(self.version) && !field.tagged.contains(self.version)
                 });
-                for field in here {
+                for field in present {
                     out.extend(self.default(field));
                 }
                 out.push(0);

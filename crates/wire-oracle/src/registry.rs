@@ -11,11 +11,11 @@ use crate::generated::{SCHEMAS, TWINS};
 use crate::schema::{self, Struct};
 
 /// Reads bytes at a version, and writes what was read.
-pub type Again = fn(Bytes, i16) -> Result<Result<Bytes, EncodeError>, DecodeError>;
+pub type RoundTripFn = fn(Bytes, i16) -> Result<Result<Bytes, EncodeError>, DecodeError>;
 
 /// A message in our codec.
 #[derive(Clone, Debug)]
-pub struct Ours {
+pub struct WireCodec {
     /// Kafka's name.
     pub name: &'static str,
     /// Its versions.
@@ -23,27 +23,27 @@ pub struct Ours {
     /// Its first flexible version.
     pub flexible_from: i16,
     /// Reads and writes.
-    pub again: Again,
+    pub round_trip: RoundTripFn,
     /// Reads, and prints what was read.
     pub debug: fn(Bytes, i16) -> Result<String, DecodeError>,
 }
 
 /// A message in `kafka-protocol`.
 #[derive(Clone, Debug)]
-pub struct Theirs {
+pub struct KafkaProtocolCodec {
     /// Its versions there.
     pub versions: RangeInclusive<i16>,
     /// Reads and writes.
-    pub again: fn(Bytes, i16) -> anyhow::Result<Bytes>,
+    pub round_trip: fn(Bytes, i16) -> anyhow::Result<Bytes>,
 }
 
 /// A message, wherever it exists.
 #[derive(Clone, Debug)]
 pub struct Twins {
     /// In our codec.
-    pub ours: Ours,
+    pub ours: WireCodec,
     /// In `kafka-protocol`.
-    pub theirs: Option<Theirs>,
+    pub theirs: Option<KafkaProtocolCodec>,
     /// The name of its Java class.
     pub java: Option<&'static str>,
 }
@@ -69,12 +69,12 @@ impl Entry {
     }
 
     /// Reads bytes, and writes what was read.
-    pub fn again(
+    pub fn round_trip(
         &self,
         bytes: Bytes,
         version: i16,
     ) -> Result<Result<Bytes, EncodeError>, DecodeError> {
-        (self.twins.ours.again)(bytes, version)
+        (self.twins.ours.round_trip)(bytes, version)
     }
 }
 
@@ -89,8 +89,8 @@ pub fn messages() -> Vec<Entry> {
     entries.collect()
 }
 
-pub(crate) const fn ours<M: Message + Debug>() -> Ours {
-    fn again<M: Message>(
+pub(crate) const fn ours<M: Message + Debug>() -> WireCodec {
+    fn round_trip<M: Message>(
         bytes: Bytes,
         version: i16,
     ) -> Result<Result<Bytes, EncodeError>, DecodeError> {
@@ -99,17 +99,20 @@ pub(crate) const fn ours<M: Message + Debug>() -> Ours {
     fn debug<M: Message + Debug>(bytes: Bytes, version: i16) -> Result<String, DecodeError> {
         Ok(format!("{:?}", M::decode_exact(bytes, version)?))
     }
-    Ours {
+    WireCodec {
         name: M::NAME,
         versions: M::VERSIONS,
         flexible_from: M::FLEXIBLE_FROM,
-        again: again::<M>,
+        round_trip: round_trip::<M>,
         debug: debug::<M>,
     }
 }
 
-pub(crate) const fn theirs<M: TheirMessage + Encodable + Decodable>() -> Theirs {
-    fn again<M: Encodable + Decodable>(mut bytes: Bytes, version: i16) -> anyhow::Result<Bytes> {
+pub(crate) const fn theirs<M: TheirMessage + Encodable + Decodable>() -> KafkaProtocolCodec {
+    fn round_trip<M: Encodable + Decodable>(
+        mut bytes: Bytes,
+        version: i16,
+    ) -> anyhow::Result<Bytes> {
         let message = M::decode(&mut bytes, version)?;
         anyhow::ensure!(bytes.is_empty(), "{} bytes left", bytes.len());
         let mut out = BytesMut::new();
@@ -117,5 +120,5 @@ pub(crate) const fn theirs<M: TheirMessage + Encodable + Decodable>() -> Theirs 
         Ok(out.freeze())
     }
     let versions = M::VERSIONS;
-    Theirs { versions: versions.min..=versions.max, again: again::<M> }
+    KafkaProtocolCodec { versions: versions.min..=versions.max, round_trip: round_trip::<M> }
 }

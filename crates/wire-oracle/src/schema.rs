@@ -23,7 +23,7 @@ pub struct Versions {
 
 impl Versions {
     /// Whether the range has `version`.
-    pub fn has(self, version: i16) -> bool {
+    pub fn contains(self, version: i16) -> bool {
         (self.first..=self.last).contains(&version)
     }
 
@@ -130,8 +130,8 @@ pub fn parse(text: &str) -> Vec<(String, Vec<Struct>)> {
 }
 
 fn field(line: &str) -> Field {
-    let words: Vec<&str> = line.split(' ').collect();
-    let [name, ty, versions, nullable, tagged, tag, default, fixed] = words[..] else {
+    let columns: Vec<&str> = line.split(' ').collect();
+    let [name, ty, versions, nullable, tagged, tag, default, fixed] = columns[..] else {
         panic!("a field has eight words: {line}");
     };
     Field {

@@ -34,7 +34,7 @@ impl Tree {
     }
 
     /// Fails, saying where, unless all that `json` says is what the tree says.
-    pub fn agrees_with(&self, json: &Value) -> anyhow::Result<()> {
+    pub fn check_matches(&self, json: &Value) -> anyhow::Result<()> {
         match (self, json) {
             (Self::Struct(fields), Value::Object(object)) => {
                 for (name, value) in object {
@@ -42,27 +42,36 @@ impl Tree {
                     if name.ends_with("SizeInBytes") {
                         continue;
                     }
-                    let (_, ours) = fields
+                    let (_, actual) = fields
                         .iter()
-                        .find(|(ours, _)| ours.replace('_', "") == name.to_lowercase())
+                        .find(|(actual, _)| actual.replace('_', "") == name.to_lowercase())
                         .with_context(|| format!("no field {name}"))?;
-                    ours.agrees_with(value).with_context(|| name.clone())?;
+                    actual.check_matches(value).with_context(|| name.clone())?;
                 }
                 Ok(())
             }
-            (Self::List(ours), Value::Array(theirs)) => {
-                ensure!(ours.len() == theirs.len(), "{} != {} elements", ours.len(), theirs.len());
-                for (at, (ours, theirs)) in ours.iter().zip(theirs).enumerate() {
-                    ours.agrees_with(theirs).with_context(|| format!("[{at}]"))?;
+            (Self::List(actual), Value::Array(expected)) => {
+                ensure!(
+                    actual.len() == expected.len(),
+                    "{} != {} elements",
+                    actual.len(),
+                    expected.len()
+                );
+                for (index, (actual, expected)) in actual.iter().zip(expected).enumerate() {
+                    actual.check_matches(expected).with_context(|| format!("[{index}]"))?;
                 }
                 Ok(())
             }
             (Self::Null, Value::Null) => Ok(()),
-            (Self::Text(ours), Value::String(theirs)) if ours == theirs => Ok(()),
-            (Self::Atom(ours), Value::String(theirs)) if ours == theirs => Ok(()),
-            (Self::Bytes(ours), Value::String(theirs)) if base64(ours) == *theirs => Ok(()),
-            (Self::Atom(ours), Value::Bool(theirs)) if *ours == theirs.to_string() => Ok(()),
-            (Self::Atom(ours), Value::Number(theirs)) if same_number(ours, theirs) => Ok(()),
+            (Self::Text(actual), Value::String(expected)) if actual == expected => Ok(()),
+            (Self::Atom(actual), Value::String(expected)) if actual == expected => Ok(()),
+            (Self::Bytes(actual), Value::String(expected)) if base64(actual) == *expected => Ok(()),
+            (Self::Atom(actual), Value::Bool(expected)) if *actual == expected.to_string() => {
+                Ok(())
+            }
+            (Self::Atom(actual), Value::Number(expected)) if same_number(actual, expected) => {
+                Ok(())
+            }
             _ => bail!("{self:?} is not {json}"),
         }
     }
@@ -70,12 +79,12 @@ impl Tree {
 
 /// Whether two texts are one number. Fractions only nearly: Java prints some a digit off, and their
 /// bytes are compared anyway.
-fn same_number(ours: &str, theirs: &serde_json::Number) -> bool {
-    if let (Ok(ours), Some(theirs)) = (ours.parse::<i64>(), theirs.as_i64()) {
-        return ours == theirs;
+fn same_number(actual: &str, expected: &serde_json::Number) -> bool {
+    if let (Ok(actual), Some(expected)) = (actual.parse::<i64>(), expected.as_i64()) {
+        return actual == expected;
     }
-    match (ours.parse::<f64>(), theirs.as_f64()) {
-        (Ok(ours), Some(theirs)) => (ours - theirs).abs() <= theirs.abs() * 1e-12,
+    match (actual.parse::<f64>(), expected.as_f64()) {
+        (Ok(actual), Some(expected)) => (actual - expected).abs() <= expected.abs() * 1e-12,
         _ => false,
     }
 }
@@ -165,10 +174,10 @@ impl<'a> Parser<'a> {
     fn quoted(&mut self, bytes: bool) -> anyhow::Result<Vec<u8>> {
         let mut out = Vec::new();
         let mut chars = self.rest.char_indices();
-        while let Some((at, c)) = chars.next() {
+        while let Some((position, c)) = chars.next() {
             let c = match c {
                 '"' => {
-                    self.rest = &self.rest[at + 1..];
+                    self.rest = &self.rest[position + 1..];
                     return Ok(out);
                 }
                 '\\' => escape(&mut chars)?,
@@ -226,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn debug_text_agrees_with_the_json_of_the_same_value() {
+    fn debug_output_matches_the_json_of_the_same_value() {
         let sample = Sample {
             session_id: -7,
             name: Some("a\"ß\0\u{1b}"),
@@ -241,8 +250,8 @@ mod tests {
                 "data": "ACJ4eXr/", "list": [1e300, 0.5]
             })
         };
-        tree.agrees_with(&json(-7)).unwrap();
-        let why = tree.agrees_with(&json(-8)).unwrap_err();
-        assert!(format!("{why:#}").starts_with("sessionId: "), "{why:#}");
+        tree.check_matches(&json(-7)).unwrap();
+        let error = tree.check_matches(&json(-8)).unwrap_err();
+        assert!(format!("{error:#}").starts_with("sessionId: "), "{error:#}");
     }
 }

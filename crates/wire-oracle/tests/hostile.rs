@@ -7,12 +7,12 @@ use wire_oracle::messages;
 use wire_oracle::random::{self, Style};
 
 /// Reads, and if that works, writes: neither may panic.
-fn feed(entry: &wire_oracle::Entry, version: i16, bytes: Bytes) -> bool {
-    entry.again(bytes, version).is_ok()
+fn decodes(entry: &wire_oracle::Entry, version: i16, bytes: Bytes) -> bool {
+    entry.round_trip(bytes, version).is_ok()
 }
 
 #[test]
-fn a_count_that_the_bytes_cannot_hold_is_an_error_in_every_message() {
+fn oversized_counts_never_panic() {
     let counts: [&[u8]; 5] = [
         &[0x7f, 0xff, 0xff, 0xff],
         &[0xff, 0xff, 0xff, 0xfe],
@@ -24,11 +24,11 @@ fn a_count_that_the_bytes_cannot_hold_is_an_error_in_every_message() {
         for version in entry.versions() {
             let valid = random::value(entry, version, Style::Maximum, 1);
             // Wherever a count may stand in the first bytes of the message.
-            for at in 0..valid.len().min(64) {
+            for position in 0..valid.len().min(64) {
                 for count in counts {
-                    let bytes = [&valid[..at], count, &valid[at..]].concat();
-                    feed(entry, version, bytes.into());
-                    feed(entry, version, [&valid[..at], count].concat().into());
+                    let bytes = [&valid[..position], count, &valid[position..]].concat();
+                    decodes(entry, version, bytes.into());
+                    decodes(entry, version, [&valid[..position], count].concat().into());
                 }
             }
         }
@@ -36,25 +36,25 @@ fn a_count_that_the_bytes_cannot_hold_is_an_error_in_every_message() {
 }
 
 #[test]
-fn a_message_that_is_cut_off_or_goes_on_is_an_error() {
+fn truncated_message_or_trailing_bytes_are_an_error() {
     for entry in &messages() {
         for version in entry.versions() {
             let valid = random::value(entry, version, Style::Minimum, 1);
             for len in 0..valid.len() {
-                let cut = Bytes::copy_from_slice(&valid[..len]);
-                assert!(!feed(entry, version, cut), "{} v{version}", entry.name());
+                let truncated = Bytes::copy_from_slice(&valid[..len]);
+                assert!(!decodes(entry, version, truncated), "{} v{version}", entry.name());
             }
             let longer = [&valid[..], &[0]].concat();
-            assert!(!feed(entry, version, longer.into()), "{} v{version}", entry.name());
+            assert!(!decodes(entry, version, longer.into()), "{} v{version}", entry.name());
         }
     }
 }
 
 #[test]
-fn a_version_that_does_not_exist_is_an_error() {
+fn unsupported_version_is_an_error() {
     for entry in &messages() {
         for version in [-1, entry.versions().start() - 1, entry.versions().end() + 1] {
-            assert!(!feed(entry, version, Bytes::new()), "{} v{version}", entry.name());
+            assert!(!decodes(entry, version, Bytes::new()), "{} v{version}", entry.name());
         }
     }
 }
@@ -67,26 +67,26 @@ proptest! {
         let bytes = Bytes::from(bytes);
         for entry in &messages() {
             for version in entry.versions() {
-                feed(entry, version, bytes.clone());
+                decodes(entry, version, bytes.clone());
             }
         }
     }
 
     #[test]
-    fn damaged_messages_never_panic(
+    fn corrupt_messages_never_panic(
         seed in any::<u64>(),
         changes in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 1..5),
     ) {
         for entry in &messages() {
             for version in entry.versions() {
                 let mut bytes = random::value(entry, version, Style::Random, seed);
-                for (at, byte) in &changes {
+                for (position, byte) in &changes {
                     if !bytes.is_empty() {
-                        let at = at.index(bytes.len());
-                        bytes[at] = *byte;
+                        let position = position.index(bytes.len());
+                        bytes[position] = *byte;
                     }
                 }
-                feed(entry, version, bytes.into());
+                decodes(entry, version, bytes.into());
             }
         }
     }

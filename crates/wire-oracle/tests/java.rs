@@ -21,23 +21,23 @@ use wire_oracle::tree::Tree;
 use wire_oracle::{Entry, messages};
 
 /// Values per message and version, in each direction.
-const VALUES: u64 = 24;
+const SAMPLES: u64 = 24;
 
 /// Java, or `None` where there is none: then the suite is skipped, which CI does not allow.
-fn java(scratch: &Path) -> Option<Java> {
-    match Java::prepare(scratch) {
+fn java(temp_dir: &Path) -> Option<Java> {
+    match Java::prepare(temp_dir) {
         Ok(java) => Some(java),
-        Err(why) => {
+        Err(error) => {
             let ci = std::env::var("CI").as_deref() == Ok("true");
-            assert!(!ci, "the Java oracle cannot run: {why:#}");
-            println!("skipped: the Java oracle cannot run: {why:#}");
+            assert!(!ci, "the Java oracle cannot run: {error:#}");
+            println!("skipped: the Java oracle cannot run: {error:#}");
             None
         }
     }
 }
 
 /// Every message that Java has, at each of its versions.
-fn pairs(entries: &[Entry]) -> Vec<(&Entry, &'static str, i16)> {
+fn message_versions(entries: &[Entry]) -> Vec<(&Entry, &'static str, i16)> {
     let classes = entries.iter().filter_map(|entry| Some((entry, entry.twins.java?)));
     classes.flat_map(|(entry, class)| entry.versions().map(move |v| (entry, class, v))).collect()
 }
@@ -58,22 +58,23 @@ fn unhex(text: &str) -> Bytes {
 
 /// Ours must read the bytes, write the same, and see the fields that the JSON names.
 fn check(entry: &Entry, version: i16, bytes: &Bytes, json: &str) -> Result<(), String> {
-    let place = format!("{} v{version} {}", entry.name(), hex(bytes));
-    let again = entry
-        .again(bytes.clone(), version)
-        .map_err(|why| format!("{place}: {why}"))?
-        .map_err(|why| format!("{place}: {why}"))?;
-    if again != *bytes {
-        return Err(format!("{place}: we write {}", hex(&again)));
+    let context = format!("{} v{version} {}", entry.name(), hex(bytes));
+    let reencoded = entry
+        .round_trip(bytes.clone(), version)
+        .map_err(|error| format!("{context}: {error}"))?
+        .map_err(|error| format!("{context}: {error}"))?;
+    if reencoded != *bytes {
+        return Err(format!("{context}: we write {}", hex(&reencoded)));
     }
-    let debug = (entry.twins.ours.debug)(bytes.clone(), version).map_err(|why| why.to_string())?;
-    let json: Value = serde_json::from_str(json).map_err(|why| format!("{place}: {why}"))?;
-    let tree = Tree::parse(&debug).map_err(|why| format!("{place}: {why:#}: {debug}"))?;
-    tree.agrees_with(&json).map_err(|why| format!("{place}: {why:#}\n{debug}\n{json}"))
+    let debug =
+        (entry.twins.ours.debug)(bytes.clone(), version).map_err(|error| error.to_string())?;
+    let json: Value = serde_json::from_str(json).map_err(|error| format!("{context}: {error}"))?;
+    let tree = Tree::parse(&debug).map_err(|error| format!("{context}: {error:#}: {debug}"))?;
+    tree.check_matches(&json).map_err(|error| format!("{context}: {error:#}\n{debug}\n{json}"))
 }
 
-fn report(what: &str, count: usize, values: u64, failures: &[String]) {
-    println!("java, {what}: {count} message×versions, {values} values");
+fn report(direction: &str, count: usize, values: u64, failures: &[String]) {
+    println!("java, {direction}: {count} message×versions, {values} values");
     let shown = failures.iter().take(20).map(|f| f.chars().take(3000).collect::<String>());
     assert!(
         failures.is_empty(),
@@ -84,57 +85,69 @@ fn report(what: &str, count: usize, values: u64, failures: &[String]) {
 }
 
 #[test]
-fn java_reads_what_we_write_and_writes_the_same() {
-    let scratch = tempfile::tempdir().unwrap();
-    let Some(java) = java(scratch.path()) else { return };
+fn java_round_trips_generated_messages() {
+    let temp_dir = tempfile::tempdir().unwrap();
+    let Some(java) = java(temp_dir.path()) else { return };
     let entries = messages();
-    let pairs = pairs(&entries);
+    let message_versions = message_versions(&entries);
     let (mut values, mut lines) = (Vec::new(), String::new());
-    for &(entry, class, version) in &pairs {
-        for n in 0..VALUES {
-            let bytes = Bytes::from(random::value(entry, version, Style::of(n), n));
+    for &(entry, class, version) in &message_versions {
+        for n in 0..SAMPLES {
+            let bytes = Bytes::from(random::value(entry, version, Style::for_index(n), n));
             writeln!(lines, "{class} {version} {}", hex(&bytes)).unwrap();
             values.push((entry, version, bytes));
         }
     }
-    let (asked, answered) = (scratch.path().join("asked"), scratch.path().join("answered"));
-    fs::write(&asked, lines).unwrap();
-    java.oracle(&["echo", &asked.to_string_lossy(), &answered.to_string_lossy()]).unwrap();
-    let answers = fs::read_to_string(&answered).unwrap();
-    assert_eq!(answers.lines().count(), values.len());
+    let (input_path, output_path) =
+        (temp_dir.path().join("asked"), temp_dir.path().join("answered"));
+    fs::write(&input_path, lines).unwrap();
+    java.run_oracle(&["echo", &input_path.to_string_lossy(), &output_path.to_string_lossy()])
+        .unwrap();
+    let output = fs::read_to_string(&output_path).unwrap();
+    assert_eq!(output.lines().count(), values.len());
     let mut failures = Vec::new();
-    for (answer, (entry, version, bytes)) in answers.lines().zip(&values) {
-        let (theirs, json) = answer.split_once(' ').unwrap();
-        let result = if theirs == hex(bytes) {
+    for (line, (entry, version, bytes)) in output.lines().zip(&values) {
+        let (java_hex, json) = line.split_once(' ').unwrap();
+        let result = if java_hex == hex(bytes) {
             check(entry, *version, bytes, json)
         } else {
-            let ours = hex(bytes);
-            Err(format!("{} v{version}: ours\n{ours}\nJava\n{answer}", entry.name()))
+            let wire_hex = hex(bytes);
+            Err(format!("{} v{version}: ours\n{wire_hex}\nJava\n{line}", entry.name()))
         };
         failures.extend(result.err());
     }
-    report("from us", pairs.len(), values.len() as u64, &failures);
+    report("from us", message_versions.len(), values.len() as u64, &failures);
 }
 
 #[test]
-fn we_read_what_java_writes_and_write_the_same() {
-    let scratch = tempfile::tempdir().unwrap();
-    let Some(java) = java(scratch.path()) else { return };
+fn wire_round_trips_messages_from_java() {
+    let temp_dir = tempfile::tempdir().unwrap();
+    let Some(java) = java(temp_dir.path()) else { return };
     let entries = messages();
-    let pairs = pairs(&entries);
+    let message_versions = message_versions(&entries);
     let mut lines = String::new();
-    for (_, class, version) in &pairs {
+    for (_, class, version) in &message_versions {
         writeln!(lines, "{class} {version}").unwrap();
     }
-    let (asked, made) = (scratch.path().join("asked"), scratch.path().join("made"));
-    fs::write(&asked, lines).unwrap();
-    let count = VALUES.to_string();
-    java.oracle(&["make", &asked.to_string_lossy(), &made.to_string_lossy(), "1", &count]).unwrap();
-    let made = fs::read_to_string(&made).unwrap();
-    let expected = pairs.iter().flat_map(|pair| (0..VALUES).map(move |_| *pair));
-    assert_eq!(made.lines().count(), pairs.len() * usize::try_from(VALUES).unwrap());
+    let (input_path, generated) = (temp_dir.path().join("asked"), temp_dir.path().join("made"));
+    fs::write(&input_path, lines).unwrap();
+    let count = SAMPLES.to_string();
+    java.run_oracle(&[
+        "make",
+        &input_path.to_string_lossy(),
+        &generated.to_string_lossy(),
+        "1",
+        &count,
+    ])
+    .unwrap();
+    let generated = fs::read_to_string(&generated).unwrap();
+    let expected = message_versions.iter().flat_map(|pair| (0..SAMPLES).map(move |_| *pair));
+    assert_eq!(
+        generated.lines().count(),
+        message_versions.len() * usize::try_from(SAMPLES).unwrap()
+    );
     let (mut values, mut failures) = (0, Vec::new());
-    for (line, (entry, class, version)) in made.lines().zip(expected) {
+    for (line, (entry, class, version)) in generated.lines().zip(expected) {
         let mut parts = line.splitn(4, ' ');
         assert_eq!(parts.next(), Some(class));
         assert_eq!(parts.next(), Some(&*version.to_string()));
@@ -142,18 +155,18 @@ fn we_read_what_java_writes_and_write_the_same() {
         failures.extend(check(entry, version, &bytes, parts.next().unwrap()).err());
         values += 1;
     }
-    report("from Java", pairs.len(), values, &failures);
+    report("from Java", message_versions.len(), values, &failures);
 }
 
 #[test]
-fn apis_headers_and_error_codes_are_kafkas() {
-    let scratch = tempfile::tempdir().unwrap();
-    let Some(java) = java(scratch.path()) else { return };
-    let facts = java.oracle(&["facts"]).unwrap();
+fn apis_headers_and_error_codes_match_kafka() {
+    let temp_dir = tempfile::tempdir().unwrap();
+    let Some(java) = java(temp_dir.path()) else { return };
+    let definitions = java.run_oracle(&["facts"]).unwrap();
     let (mut apis, mut errors) = (0, 0);
-    for line in facts.lines() {
+    for line in definitions.lines() {
         let words: Vec<_> = line.split(' ').collect();
-        let number = |at: usize| words[at].parse::<i16>().unwrap();
+        let number = |index: usize| words[index].parse::<i16>().unwrap();
         match words[0] {
             "api" => {
                 let key = ApiKey::from_number(number(1)).expect(line);

@@ -8,31 +8,32 @@ use wire_oracle::messages;
 use wire_oracle::random::{self, Style};
 
 /// Values per message and version.
-const VALUES: u64 = 24;
+const SAMPLES: u64 = 24;
 
 /// What `kafka-protocol` 0.18 cannot do: it refuses every voter.
-const GAPS: [&str; 1] = ["LeaderChangeMessage"];
+const UNSUPPORTED: [&str; 1] = ["LeaderChangeMessage"];
 
 #[test]
-fn kafka_protocol_reads_what_we_write_and_we_read_what_it_writes() {
+fn messages_round_trip_between_wire_and_kafka_protocol() {
     let (mut pairs, mut values, mut failures) = (0, 0, Vec::new());
     for entry in &messages() {
-        let Some(theirs) = &entry.twins.theirs else { continue };
-        let both =
-            |version: &i16| theirs.versions.contains(version) && !GAPS.contains(&entry.name());
-        for version in entry.versions().filter(both) {
+        let Some(reference) = &entry.twins.theirs else { continue };
+        let is_comparable = |version: &i16| {
+            reference.versions.contains(version) && !UNSUPPORTED.contains(&entry.name())
+        };
+        for version in entry.versions().filter(is_comparable) {
             pairs += 1;
-            for n in 0..VALUES {
+            for n in 0..SAMPLES {
                 values += 1;
-                let bytes = Bytes::from(random::value(entry, version, Style::of(n), n));
-                let ours = entry.again(bytes.clone(), version).unwrap().unwrap();
-                let result = match (theirs.again)(ours, version) {
-                    Ok(written) if written == bytes => match entry.again(written, version) {
-                        Ok(Ok(again)) if again == bytes => continue,
+                let bytes = Bytes::from(random::value(entry, version, Style::for_index(n), n));
+                let encoded = entry.round_trip(bytes.clone(), version).unwrap().unwrap();
+                let result = match (reference.round_trip)(encoded, version) {
+                    Ok(written) if written == bytes => match entry.round_trip(written, version) {
+                        Ok(Ok(reencoded)) if reencoded == bytes => continue,
                         other => format!("we cannot read theirs: {other:?}"),
                     },
                     Ok(written) => format!("theirs\n{written:02x?}\nours\n{bytes:02x?}"),
-                    Err(why) => format!("{why:#}"),
+                    Err(error) => format!("{error:#}"),
                 };
                 failures.push(format!("{} v{version} value {n}: {result}", entry.name()));
             }

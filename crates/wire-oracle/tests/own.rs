@@ -7,13 +7,13 @@ use wire_oracle::messages;
 use wire_oracle::random::{self, Style};
 
 #[test]
-fn every_message_is_written_as_it_was_read() {
+fn every_message_round_trips() {
     for entry in &messages() {
         for version in entry.versions() {
             for n in 0..24 {
-                let bytes = Bytes::from(random::value(entry, version, Style::of(n), n));
-                let again = entry.again(bytes.clone(), version);
-                assert_eq!(again, Ok(Ok(bytes)), "{} v{version} value {n}", entry.name());
+                let bytes = Bytes::from(random::value(entry, version, Style::for_index(n), n));
+                let reencoded = entry.round_trip(bytes.clone(), version);
+                assert_eq!(reencoded, Ok(Ok(bytes)), "{} v{version} value {n}", entry.name());
             }
         }
     }

@@ -13,8 +13,8 @@ pub const FIRST_PRIVATE: i16 = 10_000;
 impl ApiKey {
     /// The API with this number. Kafka retired 4 to 7: they are none.
     pub fn from_number(number: i16) -> Option<Self> {
-        let at = Self::ALL.binary_search_by_key(&number, |key| key.number()).ok()?;
-        Some(Self::ALL[at])
+        let index = Self::ALL.binary_search_by_key(&number, |key| key.number()).ok()?;
+        Some(Self::ALL[index])
     }
 
     /// The number on the wire.
@@ -34,14 +34,14 @@ impl ApiKey {
 
     /// The stable versions of Kafka 4.4: what may be advertised once all of it works.
     pub const fn versions(self) -> RangeInclusive<i16> {
-        let facts = self.facts();
-        facts.first..=(facts.last - facts.latest_unstable as i16)
+        let spec = self.facts();
+        spec.first..=(spec.last - spec.latest_unstable as i16)
     }
 
     /// The versions that can be read and written, including one that Kafka still calls unstable.
     pub const fn all_versions(self) -> RangeInclusive<i16> {
-        let facts = self.facts();
-        facts.first..=facts.last
+        let spec = self.facts();
+        spec.first..=spec.last
     }
 
     /// Whether bodies of this version have compact lengths and tagged fields (KIP-482).
@@ -72,7 +72,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_find_their_api() {
+    fn from_number_finds_every_api() {
         for &key in ApiKey::ALL {
             assert_eq!(ApiKey::from_number(key.number()), Some(key));
         }
@@ -86,14 +86,14 @@ mod tests {
     }
 
     #[test]
-    fn an_unstable_version_is_not_among_the_versions() {
+    fn versions_exclude_an_unstable_version() {
         assert_eq!(ApiKey::InitProducerId.versions(), 0..=5);
         assert_eq!(ApiKey::InitProducerId.all_versions(), 0..=6);
         assert_eq!(ApiKey::Fetch.versions(), 4..=18);
     }
 
     #[test]
-    fn the_response_to_api_versions_always_has_header_0() {
+    fn api_versions_response_always_uses_header_v0() {
         assert_eq!(ApiKey::ApiVersions.request_header_version(3), 2);
         assert_eq!(ApiKey::ApiVersions.response_header_version(3), 0);
         assert_eq!(ApiKey::Fetch.response_header_version(11), 0);

@@ -317,8 +317,8 @@ error_codes! {
 impl ErrorCode {
     /// The code with this number.
     pub fn from_number(number: i16) -> Option<Self> {
-        let at = Self::ALL.binary_search_by_key(&number, |code| code.number()).ok()?;
-        Some(Self::ALL[at])
+        let index = Self::ALL.binary_search_by_key(&number, |code| code.number()).ok()?;
+        Some(Self::ALL[index])
     }
 
     /// The number on the wire.

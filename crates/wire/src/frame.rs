@@ -20,7 +20,7 @@ pub const LENGTH_BYTES: usize = 4;
 
 /// Why the start of a frame is not a request's header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum HeadError {
+pub enum RequestHeadError {
     /// Nobody knows this API: the connection cannot go on.
     #[error("unknown API key: {0}")]
     UnknownKey(i16),
@@ -31,7 +31,7 @@ pub enum HeadError {
 
 /// What a request's header says.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Head {
+pub struct RequestHead {
     /// Which API is asked for.
     pub key: ApiKey,
     /// The body's version; not checked against what the API has.
@@ -44,7 +44,7 @@ pub struct Head {
     pub trace: Option<TraceContext>,
 }
 
-impl Head {
+impl RequestHead {
     /// The API key and version at the start of a frame without its length prefix: enough to route it.
     pub fn peek(frame: &[u8]) -> Option<(i16, i16)> {
         let (key, rest) = frame.split_first_chunk::<2>()?;
@@ -56,9 +56,9 @@ impl Head {
     ///
     /// A version that the API lacks is read with the header of the nearest version it has, so that
     /// it can be answered (ApiVersions: KIP-511).
-    pub fn decode(r: &mut Reader) -> Result<Self, HeadError> {
+    pub fn decode(r: &mut Reader) -> Result<Self, RequestHeadError> {
         let (number, version) = (r.i16()?, r.i16()?);
-        let key = ApiKey::from_number(number).ok_or(HeadError::UnknownKey(number))?;
+        let key = ApiKey::from_number(number).ok_or(RequestHeadError::UnknownKey(number))?;
         let correlation_id = r.i32()?;
         let client_id = client_id(r)?;
         let trace = TraceContext::read(&r.tags(has_tags(key, version))?);
@@ -144,11 +144,11 @@ pub fn length(mut prefix: &[u8], max: usize) -> Result<Option<usize>, DecodeErro
         return Ok(None);
     }
     let len = prefix.get_i32();
-    let found = usize::try_from(len).map_err(|_| DecodeError::InvalidLength(i64::from(len)))?;
-    if found > max {
-        return Err(DecodeError::TooMany { found, limit: max });
+    let frame_len = usize::try_from(len).map_err(|_| DecodeError::InvalidLength(i64::from(len)))?;
+    if frame_len > max {
+        return Err(DecodeError::TooMany { found: frame_len, limit: max });
     }
-    Ok(Some(found))
+    Ok(Some(frame_len))
 }
 
 #[cfg(test)]
@@ -156,25 +156,29 @@ mod tests {
     use super::*;
     use crate::{ApiVersionsRequest, ApiVersionsResponse, FetchRequest, FetchResponse};
 
-    fn unframed(segments: Segments) -> Bytes {
+    fn strip_length_prefix(segments: Segments) -> Bytes {
         let mut frame = segments.into_bytes();
-        let announced = length(&frame, usize::MAX).unwrap().unwrap();
+        let declared = length(&frame, usize::MAX).unwrap().unwrap();
         frame.advance(LENGTH_BYTES);
-        assert_eq!(frame.len(), announced);
+        assert_eq!(frame.len(), declared);
         frame
     }
 
     #[test]
-    fn a_request_is_read_back_with_any_client_id() {
+    fn request_round_trips_with_any_client_id() {
         for version in ApiKey::Fetch.versions() {
             for client_id in [None, Some(Str::EMPTY), Some(Str::from_static("me"))] {
                 let body = FetchRequest::default();
-                let frame = unframed(request(&body, version, 7, client_id.as_ref()).unwrap());
-                assert_eq!(Head::peek(&frame), Some((1, version)));
+                let frame =
+                    strip_length_prefix(request(&body, version, 7, client_id.as_ref()).unwrap());
+                assert_eq!(RequestHead::peek(&frame), Some((1, version)));
                 let mut r = Reader::new(frame);
-                let head = Head::decode(&mut r).unwrap();
+                let header = RequestHead::decode(&mut r).unwrap();
                 let key = ApiKey::Fetch;
-                assert_eq!(head, Head { key, version, correlation_id: 7, client_id, trace: None });
+                assert_eq!(
+                    header,
+                    RequestHead { key, version, correlation_id: 7, client_id, trace: None }
+                );
                 assert_eq!(FetchRequest::decode(&mut r, version), Ok(body));
                 r.finish().unwrap();
             }
@@ -182,53 +186,56 @@ mod tests {
     }
 
     #[test]
-    fn a_trace_goes_along_where_the_version_has_a_place_for_it() {
+    fn trace_context_is_propagated_in_flexible_versions() {
         for (version, is_sampled) in [(11, true), (12, true), (12, false)] {
             let trace = Some(TraceContext { trace_id: u128::MAX - 1, span_id: 2, is_sampled });
             let body = FetchRequest::default();
             let frame = traced_request(&body, version, 7, None, trace).unwrap();
-            let mut r = Reader::new(unframed(frame));
-            assert_eq!(Head::decode(&mut r).unwrap().trace, trace.filter(|_| version >= 12));
+            let mut r = Reader::new(strip_length_prefix(frame));
+            assert_eq!(RequestHead::decode(&mut r).unwrap().trace, trace.filter(|_| version >= 12));
             assert_eq!(FetchRequest::decode(&mut r, version), Ok(body));
         }
     }
 
     #[test]
-    fn a_client_id_need_not_be_utf_8() {
+    fn client_id_may_be_invalid_utf8() {
         let client_id = Str::from_static("Zurich");
         let request = request(&FetchRequest::default(), 4, 7, Some(&client_id)).unwrap();
-        let mut frame = unframed(request).to_vec();
+        let mut frame = strip_length_prefix(request).to_vec();
         // An ü in Latin-1.
         frame[11] = 0xfc;
-        let head = Head::decode(&mut Reader::new(frame.into())).unwrap();
-        assert_eq!(head.client_id.as_deref(), Some("Z\u{fffd}rich"));
+        let header = RequestHead::decode(&mut Reader::new(frame.into())).unwrap();
+        assert_eq!(header.client_id.as_deref(), Some("Z\u{fffd}rich"));
     }
 
     #[test]
-    fn a_response_is_read_back() {
+    fn response_round_trips() {
         for version in ApiKey::Fetch.versions() {
             let body =
                 FetchResponse { session_id: if version < 7 { 0 } else { 3 }, ..Default::default() };
-            let frame = unframed(response(&body, version, -5).unwrap());
+            let frame = strip_length_prefix(response(&body, version, -5).unwrap());
             assert_eq!(decode_response(frame, version), Ok((-5, body)));
         }
     }
 
     #[test]
-    fn an_api_versions_request_from_the_future_can_still_be_answered() {
+    fn api_versions_request_with_unknown_version_gets_a_response() {
         let request = request(&ApiVersionsRequest::default(), 5, 9, None).unwrap();
-        let mut frame = unframed(request).to_vec();
+        let mut frame = strip_length_prefix(request).to_vec();
         frame[3] = 99;
-        let head = Head::decode(&mut Reader::new(frame.into())).unwrap();
-        assert_eq!((head.key, head.version, head.correlation_id), (ApiKey::ApiVersions, 99, 9));
-        let answer = ApiVersionsResponse { error_code: 35, ..Default::default() };
-        assert!(response(&answer, 0, head.correlation_id).is_ok());
+        let header = RequestHead::decode(&mut Reader::new(frame.into())).unwrap();
+        assert_eq!(
+            (header.key, header.version, header.correlation_id),
+            (ApiKey::ApiVersions, 99, 9)
+        );
+        let body = ApiVersionsResponse { error_code: 35, ..Default::default() };
+        assert!(response(&body, 0, header.correlation_id).is_ok());
     }
 
     #[test]
-    fn an_unknown_key_and_an_impossible_length_are_refused() {
+    fn unknown_api_key_and_invalid_length_are_rejected() {
         let mut r = Reader::new(Bytes::from_static(&[0, 4, 0, 0, 0, 0, 0, 0]));
-        assert_eq!(Head::decode(&mut r), Err(HeadError::UnknownKey(4)));
+        assert_eq!(RequestHead::decode(&mut r), Err(RequestHeadError::UnknownKey(4)));
         assert_eq!(length(&[0x7f, 0xff, 0xff], 10), Ok(None));
         assert!(length(&[0x7f, 0xff, 0xff, 0xff], 10).is_err());
         assert!(length(&[0xff; 4], 10).is_err());

@@ -46,7 +46,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_cut_short_is_none_and_what_a_later_version_adds_is_let_be() {
+    fn truncated_context_is_absent_and_trailing_bytes_are_ignored() {
         for length in 0..40 {
             let mut fields = TaggedFields::EMPTY;
             fields.push(TAG, vec![1; length].into());

@@ -52,9 +52,9 @@ impl std::str::FromStr for Uuid {
             return Err(ParseUuidError);
         }
         let mut bits = 0u128;
-        for (at, byte) in text.bytes().enumerate() {
+        for (index, byte) in text.bytes().enumerate() {
             let digit = ALPHABET.iter().position(|&b| b == byte).ok_or(ParseUuidError)? as u128;
-            if at < 21 {
+            if index < 21 {
                 bits = (bits << 6) | digit;
             } else if digit & 0b1111 == 0 {
                 bits = (bits << 2) | (digit >> 4);

@@ -22,7 +22,7 @@ fn check<M: Message + PartialEq + std::fmt::Debug>(message: impl Fn(i16) -> M, e
 }
 
 #[test]
-fn an_api_versions_request_has_these_bytes() {
+fn request_encoding_matches_snapshot() {
     let request = |version| ApiVersionsRequest {
         client_software_name: if version >= 3 { "go".into() } else { Str::EMPTY },
         client_software_version: if version >= 3 { "1.0".into() } else { Str::EMPTY },
@@ -44,7 +44,7 @@ fn an_api_versions_request_has_these_bytes() {
 }
 
 #[test]
-fn an_api_versions_response_has_these_bytes() {
+fn response_encoding_matches_snapshot() {
     let response = |version| {
         let mut response = ApiVersionsResponse {
             error_code: 0,
@@ -86,12 +86,12 @@ fn an_api_versions_response_has_these_bytes() {
 }
 
 #[test]
-fn a_refusal_is_written_in_version_0() {
-    let refusal = ApiVersionsResponse {
+fn unsupported_version_error_is_encoded_as_v0() {
+    let response = ApiVersionsResponse {
         error_code: 35,
         api_keys: vec![ApiVersion { api_key: 18, max_version: 5, ..Default::default() }],
         ..Default::default()
     };
-    let bytes = refusal.to_bytes(0).unwrap();
+    let bytes = response.to_bytes(0).unwrap();
     assert_eq!(&bytes[..], [0, 35, 0, 0, 0, 1, 0, 18, 0, 0, 0, 5]);
 }

@@ -10,7 +10,7 @@ use wire::{
 };
 
 #[test]
-fn a_field_that_the_version_lacks_is_refused_by_name() {
+fn field_not_in_version_is_rejected_by_name() {
     let request = FetchRequest {
         forgotten_topics_data: vec![ForgottenTopic::default()],
         ..FetchRequest::default()
@@ -21,14 +21,14 @@ fn a_field_that_the_version_lacks_is_refused_by_name() {
 }
 
 #[test]
-fn a_field_that_kafka_lets_drop_is_dropped() {
+fn ignorable_field_is_dropped() {
     let request = FetchRequest { rack_id: "a".into(), ..FetchRequest::default() };
     let bytes = request.to_bytes(10).unwrap();
     assert_eq!(FetchRequest::decode_exact(bytes, 10).unwrap(), FetchRequest::default());
 }
 
 #[test]
-fn null_is_refused_where_the_version_has_none() {
+fn null_is_rejected_in_non_nullable_versions() {
     let request = MetadataRequest { topics: None, ..MetadataRequest::default() };
     let field = "MetadataRequest.topics";
     assert_eq!(request.to_bytes(0), Err(EncodeError::NullNotInVersion { field, version: 0 }));
@@ -39,7 +39,7 @@ fn null_is_refused_where_the_version_has_none() {
 }
 
 #[test]
-fn unknown_tagged_fields_survive_and_need_a_version_that_has_them() {
+fn unknown_tagged_fields_round_trip_only_in_flexible_versions() {
     let mut unknown = TaggedFields::EMPTY;
     unknown.push(77, Bytes::from_static(b"later"));
     let topic = FetchTopic { unknown, ..FetchTopic::default() };
@@ -51,7 +51,7 @@ fn unknown_tagged_fields_survive_and_need_a_version_that_has_them() {
 }
 
 #[test]
-fn a_version_that_the_message_lacks_is_refused() {
+fn unsupported_version_is_rejected() {
     let message = "FetchRequest";
     let mut w = Writer::new();
     assert_eq!(

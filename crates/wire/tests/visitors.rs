@@ -19,13 +19,15 @@ fn text() -> impl Strategy<Value = Str> {
 
 fn tags(flexible: bool) -> impl Strategy<Value = TaggedFields> {
     // Tags that no version of these messages knows.
-    vec((50u32..9000, vec(any::<u8>(), 0..9)), 0..if flexible { 3 } else { 1 }).prop_map(|all| {
-        let mut fields = TaggedFields::EMPTY;
-        for (tag, bytes) in all {
-            fields.push(tag, bytes.into());
-        }
-        fields
-    })
+    vec((50u32..9000, vec(any::<u8>(), 0..9)), 0..if flexible { 3 } else { 1 }).prop_map(
+        |entries| {
+            let mut fields = TaggedFields::EMPTY;
+            for (tag, bytes) in entries {
+                fields.push(tag, bytes.into());
+            }
+            fields
+        },
+    )
 }
 
 fn uuid() -> impl Strategy<Value = Uuid> {
@@ -45,8 +47,8 @@ fn produce(version: i16) -> impl Strategy<Value = ProduceRequest> {
             unknown,
         },
     );
-    let head = (prop::option::of(text()), any::<i16>(), any::<i32>());
-    (head, vec(topic, 0..4), tags(flexible)).prop_map(
+    let scalars = (prop::option::of(text()), any::<i16>(), any::<i32>());
+    (scalars, vec(topic, 0..4), tags(flexible)).prop_map(
         |((transactional_id, acks, timeout_ms), topic_data, unknown)| ProduceRequest {
             transactional_id,
             acks,
@@ -98,8 +100,8 @@ fn fetch(version: i16) -> impl Strategy<Value = FetchRequest> {
         },
     );
     let forgotten = vec(forgotten, 0..if version >= 7 { 3 } else { 1 });
-    let head = (prop::option::of(text()), any::<[i32; 6]>(), any::<i64>(), any::<i8>(), text());
-    (head, vec(topic, 0..4), forgotten, tags(flexible)).prop_map(
+    let scalars = (prop::option::of(text()), any::<[i32; 6]>(), any::<i64>(), any::<i8>(), text());
+    (scalars, vec(topic, 0..4), forgotten, tags(flexible)).prop_map(
         move |((cluster, n, replica_epoch, isolation_level, rack), topics, forgotten, unknown)| {
             let state = ReplicaState { replica_id: n[0], replica_epoch, ..Default::default() };
             FetchRequest {
@@ -125,50 +127,53 @@ fn topic_ref(version: i16, name: &str, id: Uuid) -> TopicRef<'_> {
     if version >= 13 { TopicRef::Id(id) } else { TopicRef::Name(name) }
 }
 
-fn same_produce(seen: &Produce<'_>, frame: &[u8], decoded: &ProduceRequest, version: i16) {
-    assert_eq!(seen.transactional_id, decoded.transactional_id.as_deref());
-    assert_eq!((seen.acks, seen.timeout_ms), (decoded.acks, decoded.timeout_ms));
-    let mut partitions = seen.partitions();
+fn assert_produce_eq(parsed: &Produce<'_>, frame: &[u8], decoded: &ProduceRequest, version: i16) {
+    assert_eq!(parsed.transactional_id, decoded.transactional_id.as_deref());
+    assert_eq!((parsed.acks, parsed.timeout_ms), (decoded.acks, decoded.timeout_ms));
+    let mut partitions = parsed.partitions();
     for topic in &decoded.topic_data {
         for partition in &topic.partition_data {
-            let ours = partitions.next().expect("a partition for each");
-            assert_eq!(ours.topic, topic_ref(version, &topic.name, topic.topic_id));
-            assert_eq!(ours.index, partition.index);
-            let ours = ours.records.map(|range| Bytes::copy_from_slice(&frame[range]).into());
-            assert_eq!(ours, partition.records);
+            let actual = partitions.next().expect("a partition for each");
+            assert_eq!(actual.topic, topic_ref(version, &topic.name, topic.topic_id));
+            assert_eq!(actual.index, partition.index);
+            let actual = actual.records.map(|range| Bytes::copy_from_slice(&frame[range]).into());
+            assert_eq!(actual, partition.records);
         }
     }
     assert_eq!(partitions.next(), None);
 }
 
-fn same_fetch(seen: &Fetch<'_>, decoded: &FetchRequest, version: i16) {
+fn assert_fetch_eq(parsed: &Fetch<'_>, decoded: &FetchRequest, version: i16) {
     let state = &decoded.replica_state;
     let replica_id = if version >= 15 { state.replica_id } else { decoded.replica_id };
-    assert_eq!(seen.cluster_id, decoded.cluster_id.as_deref());
-    assert_eq!((seen.replica_id, seen.replica_epoch), (replica_id, state.replica_epoch));
-    assert_eq!((seen.max_wait_ms, seen.min_bytes), (decoded.max_wait_ms, decoded.min_bytes));
+    assert_eq!(parsed.cluster_id, decoded.cluster_id.as_deref());
+    assert_eq!((parsed.replica_id, parsed.replica_epoch), (replica_id, state.replica_epoch));
+    assert_eq!((parsed.max_wait_ms, parsed.min_bytes), (decoded.max_wait_ms, decoded.min_bytes));
     assert_eq!(
-        (seen.max_bytes, seen.isolation_level),
+        (parsed.max_bytes, parsed.isolation_level),
         (decoded.max_bytes, decoded.isolation_level)
     );
-    assert_eq!((seen.session_id, seen.session_epoch), (decoded.session_id, decoded.session_epoch));
-    assert_eq!(seen.rack_id, &*decoded.rack_id);
-    let mut partitions = seen.partitions();
+    assert_eq!(
+        (parsed.session_id, parsed.session_epoch),
+        (decoded.session_id, decoded.session_epoch)
+    );
+    assert_eq!(parsed.rack_id, &*decoded.rack_id);
+    let mut partitions = parsed.partitions();
     for topic in &decoded.topics {
         for p in &topic.partitions {
-            let ours = partitions.next().expect("a partition for each");
-            assert_eq!(ours.topic, topic_ref(version, &topic.topic, topic.topic_id));
-            assert_eq!((ours.index, ours.fetch_offset), (p.partition, p.fetch_offset));
-            assert_eq!(ours.current_leader_epoch, p.current_leader_epoch);
-            assert_eq!(ours.last_fetched_epoch, p.last_fetched_epoch);
-            assert_eq!(ours.log_start_offset, p.log_start_offset);
-            assert_eq!(ours.max_bytes, p.partition_max_bytes);
-            assert_eq!(ours.replica_directory_id, p.replica_directory_id);
-            assert_eq!(ours.high_watermark, p.high_watermark);
+            let actual = partitions.next().expect("a partition for each");
+            assert_eq!(actual.topic, topic_ref(version, &topic.topic, topic.topic_id));
+            assert_eq!((actual.index, actual.fetch_offset), (p.partition, p.fetch_offset));
+            assert_eq!(actual.current_leader_epoch, p.current_leader_epoch);
+            assert_eq!(actual.last_fetched_epoch, p.last_fetched_epoch);
+            assert_eq!(actual.log_start_offset, p.log_start_offset);
+            assert_eq!(actual.max_bytes, p.partition_max_bytes);
+            assert_eq!(actual.replica_directory_id, p.replica_directory_id);
+            assert_eq!(actual.high_watermark, p.high_watermark);
         }
     }
     assert_eq!(partitions.next(), None);
-    let forgotten: Vec<_> = seen.forgotten().map(|f| (f.topic, f.index)).collect();
+    let forgotten: Vec<_> = parsed.forgotten().map(|f| (f.topic, f.index)).collect();
     let expected = decoded.forgotten_topics_data.iter().flat_map(|topic| {
         let name = topic_ref(version, &topic.topic, topic.topic_id);
         topic.partitions.iter().map(move |index| (name, *index))
@@ -177,20 +182,23 @@ fn same_fetch(seen: &Fetch<'_>, decoded: &FetchRequest, version: i16) {
 }
 
 /// Both must accept the same frames, and see the same in them.
-fn check(version: i16, is_fetch: bool, frame: &[u8], at: usize) -> bool {
-    let mut body = Reader::new(Bytes::copy_from_slice(&frame[at..]));
+fn check(version: i16, is_fetch: bool, frame: &[u8], body_start: usize) -> bool {
+    let mut body = Reader::new(Bytes::copy_from_slice(&frame[body_start..]));
     if is_fetch {
-        match (Fetch::parse(frame, at, version), FetchRequest::decode(&mut body, version)) {
-            (Ok(seen), Ok(decoded)) => same_fetch(&seen, &decoded, version),
+        match (Fetch::parse(frame, body_start, version), FetchRequest::decode(&mut body, version)) {
+            (Ok(parsed), Ok(decoded)) => assert_fetch_eq(&parsed, &decoded, version),
             (Err(_), Err(_)) | (Err(DecodeError::InvalidUtf8), Ok(_)) => return false,
-            (seen, decoded) => panic!("visitor: {seen:?}\ndecoder: {decoded:?}"),
+            (parsed, decoded) => panic!("visitor: {parsed:?}\ndecoder: {decoded:?}"),
         }
     } else {
-        match (Produce::parse(frame, at, version), ProduceRequest::decode(&mut body, version)) {
-            (Ok(seen), Ok(decoded)) => same_produce(&seen, frame, &decoded, version),
+        match (
+            Produce::parse(frame, body_start, version),
+            ProduceRequest::decode(&mut body, version),
+        ) {
+            (Ok(parsed), Ok(decoded)) => assert_produce_eq(&parsed, frame, &decoded, version),
             // No topic has such a name, and nobody waits for an answer about one.
             (Err(_), Err(_)) | (Err(DecodeError::InvalidUtf8), Ok(_)) => return false,
-            (seen, decoded) => panic!("visitor: {seen:?}\ndecoder: {decoded:?}"),
+            (parsed, decoded) => panic!("visitor: {parsed:?}\ndecoder: {decoded:?}"),
         }
     }
     true
@@ -216,24 +224,24 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(1000))]
 
     #[test]
-    fn visitors_see_what_decoders_see((version, is_fetch, body) in body(), at in 0usize..9) {
-        let frame = [&vec![0; at], &body[..]].concat();
-        prop_assert!(check(version, is_fetch, &frame, at));
+    fn visitors_and_decoders_agree_on_valid_frames((version, is_fetch, body) in body(), position in 0usize..9) {
+        let frame = [&vec![0; position], &body[..]].concat();
+        prop_assert!(check(version, is_fetch, &frame, position));
     }
 
     #[test]
-    fn visitors_refuse_what_decoders_refuse(
+    fn visitors_and_decoders_agree_on_corrupt_frames(
         (version, is_fetch, body) in body(),
         changes in vec((any::<prop::sample::Index>(), any::<u8>()), 1..4),
-        cut in any::<prop::sample::Index>(),
+        truncate_at in any::<prop::sample::Index>(),
     ) {
         let mut frame = body.to_vec();
-        for (at, byte) in changes {
-            let at = at.index(frame.len());
-            frame[at] = byte;
+        for (position, byte) in changes {
+            let position = position.index(frame.len());
+            frame[position] = byte;
         }
         check(version, is_fetch, &frame, 0);
-        frame.truncate(cut.index(frame.len()));
+        frame.truncate(truncate_at.index(frame.len()));
         check(version, is_fetch, &frame, 0);
     }
 }

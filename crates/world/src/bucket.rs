@@ -41,7 +41,7 @@ pub struct Object {
     /// The whole content.
     pub bytes: Bytes,
     /// Another one for another content.
-    pub tag: String,
+    pub etag: String,
 }
 
 /// All but the last part of an [`Upload`] have at least so many bytes: S3 takes no smaller ones.
@@ -51,7 +51,7 @@ pub const PART_BYTES_MIN: usize = 5 << 20;
 ///
 /// # Errors
 /// When it is too small.
-pub fn check_part(key: &str, part: &Bytes) -> Result<(), BucketError> {
+pub fn check_part_size(key: &str, part: &Bytes) -> Result<(), BucketError> {
     match part.len() {
         PART_BYTES_MIN.. => Ok(()),
         len => Err(BucketError::Refused(format!("{key}: a part of {len} bytes is too small"))),
@@ -63,10 +63,10 @@ pub fn check_part(key: &str, part: &Bytes) -> Result<(), BucketError> {
 /// ends before the next begins.
 pub trait Upload {
     /// Adds a part of at least [`PART_BYTES_MIN`] bytes. It may be given again after [`BucketError::Unavailable`].
-    fn add(&mut self, part: Bytes) -> LocalFuture<Result<(), BucketError>>;
+    fn add_part(&mut self, part: Bytes) -> LocalFuture<Result<(), BucketError>>;
     /// Adds the last part, of any size, and makes the object appear. It may be given again after
     /// [`BucketError::Unavailable`].
-    fn finish(&mut self, last: Bytes) -> LocalFuture<Result<(), BucketError>>;
+    fn finish(&mut self, last_part: Bytes) -> LocalFuture<Result<(), BucketError>>;
     /// Gives it up: no part stays that the writer knows to be there. Nothing else is asked for after that.
     fn abort(&mut self) -> LocalFuture<Result<(), BucketError>>;
 }

@@ -5,29 +5,29 @@ use std::sync::{Arc, Mutex, PoisonError};
 use bytes::Bytes;
 
 /// Buffers of one size to read into. What was not needed for a while is given back ([`Buffers::breathe`]).
-pub struct Buffers {
+pub struct BufferPool {
     /// Bytes of each.
     size: usize,
     /// So many are kept for the next reads, at most.
     idle_max: usize,
-    idle: Mutex<Idle>,
+    idle: Mutex<IdleBuffers>,
 }
 
 #[derive(Default)]
-struct Idle {
+struct IdleBuffers {
     buffers: Vec<Vec<u8>>,
     /// The fewest that were idle since the last breath: so many were not needed.
-    fewest: usize,
+    low_watermark: usize,
 }
 
 /// Memory for one read. Goes back when it, or the last of the bytes made from it, is dropped.
 pub struct Buffer {
     bytes: Vec<u8>,
     /// Where it goes back to, if it came from there.
-    home: Option<Arc<Buffers>>,
+    pool: Option<Arc<BufferPool>>,
 }
 
-impl Buffers {
+impl BufferPool {
     /// Buffers of `size` bytes, `idle_max` of which are kept for the next reads.
     pub fn new(size: usize, idle_max: usize) -> Arc<Self> {
         Arc::new(Self { size, idle_max, idle: Mutex::default() })
@@ -35,27 +35,27 @@ impl Buffers {
 
     /// At least `len` bytes, of arbitrary content. A read of less than a quarter gets memory of its own size: a few bytes that
     /// wait for a slow reader must not hold a whole buffer.
-    pub fn take(self: &Arc<Self>, len: usize) -> Buffer {
+    pub fn acquire(self: &Arc<Self>, len: usize) -> Buffer {
         if !(self.size / 4..=self.size).contains(&len) {
-            return Buffer { bytes: vec![0; len], home: None };
+            return Buffer { bytes: vec![0; len], pool: None };
         }
         let mut idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner);
-        let used = idle.buffers.pop();
-        idle.fewest = idle.fewest.min(idle.buffers.len());
+        let reused = idle.buffers.pop();
+        idle.low_watermark = idle.low_watermark.min(idle.buffers.len());
         drop(idle);
-        let bytes = used.unwrap_or_else(|| vec![0; self.size]);
-        Buffer { bytes, home: Some(Arc::clone(self)) }
+        let bytes = reused.unwrap_or_else(|| vec![0; self.size]);
+        Buffer { bytes, pool: Some(Arc::clone(self)) }
     }
 
     /// Lets go of what nobody needed since the last call. Cheap: call it every few seconds.
-    pub fn breathe(&self) {
+    pub fn release_idle(&self) {
         let mut idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner);
-        let keep = idle.buffers.len() - idle.fewest;
+        let keep = idle.buffers.len() - idle.low_watermark;
         idle.buffers.truncate(keep);
-        idle.fewest = keep;
+        idle.low_watermark = keep;
     }
 
-    fn give_back(&self, bytes: Vec<u8>) {
+    fn recycle(&self, bytes: Vec<u8>) {
         let mut idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner);
         if idle.buffers.len() < self.idle_max {
             idle.buffers.push(bytes);
@@ -65,17 +65,17 @@ impl Buffers {
 
 impl Buffer {
     /// Writes `bytes` from `at` on. More than was asked for takes memory that is not used again.
-    pub fn put(&mut self, at: usize, bytes: &[u8]) {
-        let end = at + bytes.len();
+    pub fn write_at(&mut self, position: usize, bytes: &[u8]) {
+        let end = position + bytes.len();
         if end > self.bytes.len() {
-            self.home = None;
+            self.pool = None;
             self.bytes.resize(end.next_power_of_two(), 0);
         }
-        self.bytes[at..end].copy_from_slice(bytes);
+        self.bytes[position..end].copy_from_slice(bytes);
     }
 
     /// Makes it shareable; it goes back with the last share.
-    pub fn share(self) -> Bytes {
+    pub fn into_bytes(self) -> Bytes {
         Bytes::from_owner(self)
     }
 }
@@ -94,65 +94,65 @@ impl AsMut<[u8]> for Buffer {
 
 impl Drop for Buffer {
     fn drop(&mut self) {
-        if let Some(home) = self.home.take() {
-            home.give_back(std::mem::take(&mut self.bytes));
+        if let Some(pool) = self.pool.take() {
+            pool.recycle(std::mem::take(&mut self.bytes));
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::Buffers;
+    use super::BufferPool;
 
     const SIZE: usize = 1000;
 
-    fn idle(buffers: &Buffers) -> usize {
-        buffers.idle.lock().unwrap().buffers.len()
+    fn idle_count(pool: &BufferPool) -> usize {
+        pool.idle.lock().unwrap().buffers.len()
     }
 
     #[test]
-    fn a_buffer_comes_back_with_the_last_share_of_it() {
-        let buffers = Buffers::new(SIZE, 4);
-        let bytes = buffers.take(SIZE).share();
+    fn buffer_returns_to_the_pool_with_its_last_reference() {
+        let pool = BufferPool::new(SIZE, 4);
+        let bytes = pool.acquire(SIZE).into_bytes();
         let slice = bytes.slice(10..20);
         drop(bytes);
-        assert_eq!(idle(&buffers), 0);
+        assert_eq!(idle_count(&pool), 0);
         drop(slice);
-        assert_eq!(idle(&buffers), 1);
-        let _again = buffers.take(SIZE);
-        assert_eq!(idle(&buffers), 0);
+        assert_eq!(idle_count(&pool), 1);
+        let _reused = pool.acquire(SIZE);
+        assert_eq!(idle_count(&pool), 0);
     }
 
     #[test]
-    fn what_was_not_needed_between_two_breaths_is_let_go() {
-        let buffers = Buffers::new(SIZE, 4);
-        drop((buffers.take(SIZE), buffers.take(SIZE)));
-        buffers.breathe();
-        assert_eq!(idle(&buffers), 2, "they were in use a moment ago");
-        drop(buffers.take(SIZE));
-        buffers.breathe();
-        assert_eq!(idle(&buffers), 1, "one of them was used");
-        buffers.breathe();
-        assert_eq!(idle(&buffers), 0);
+    fn buffers_unused_between_two_releases_are_freed() {
+        let pool = BufferPool::new(SIZE, 4);
+        drop((pool.acquire(SIZE), pool.acquire(SIZE)));
+        pool.release_idle();
+        assert_eq!(idle_count(&pool), 2, "they were in use a moment ago");
+        drop(pool.acquire(SIZE));
+        pool.release_idle();
+        assert_eq!(idle_count(&pool), 1, "one of them was used");
+        pool.release_idle();
+        assert_eq!(idle_count(&pool), 0);
     }
 
     #[test]
-    fn a_small_read_holds_no_whole_buffer() {
-        let buffers = Buffers::new(SIZE, 4);
-        assert_eq!(buffers.take(100).as_ref().len(), 100);
-        assert_eq!(buffers.take(SIZE + 1).as_ref().len(), SIZE + 1);
-        assert_eq!(idle(&buffers), 0);
+    fn very_small_and_oversized_requests_bypass_the_pool() {
+        let pool = BufferPool::new(SIZE, 4);
+        assert_eq!(pool.acquire(100).as_ref().len(), 100);
+        assert_eq!(pool.acquire(SIZE + 1).as_ref().len(), SIZE + 1);
+        assert_eq!(idle_count(&pool), 0);
     }
 
     #[test]
-    fn what_is_longer_than_it_said_has_room_and_does_not_come_back() {
-        let buffers = Buffers::new(SIZE, 4);
-        let mut buffer = buffers.take(SIZE);
-        buffer.put(0, &[1; SIZE]);
-        buffer.put(SIZE, &[2; 5]);
-        let bytes = buffer.share();
+    fn grown_buffer_keeps_its_content_and_leaves_the_pool() {
+        let pool = BufferPool::new(SIZE, 4);
+        let mut buffer = pool.acquire(SIZE);
+        buffer.write_at(0, &[1; SIZE]);
+        buffer.write_at(SIZE, &[2; 5]);
+        let bytes = buffer.into_bytes();
         assert_eq!((&bytes[..SIZE], &bytes[SIZE..SIZE + 5]), (&[1; SIZE][..], &[2; 5][..]));
         drop(bytes);
-        assert_eq!(idle(&buffers), 0);
+        assert_eq!(idle_count(&pool), 0);
     }
 }

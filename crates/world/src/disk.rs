@@ -96,64 +96,67 @@ pub trait Disk: Send + Sync {
     /// Makes a folder and its parents so that they survive a power loss: a name is safe only after its
     /// own folder was synced.
     fn create_dir_all_synced(&self, path: &Path) -> io::Result<()> {
-        let here = Path::new(".");
-        let above = |path: &Path| match path.parent() {
-            Some(parent) if parent.as_os_str().is_empty() => Some(here.to_owned()),
+        let current_dir = Path::new(".");
+        let parent_of = |path: &Path| match path.parent() {
+            Some(parent) if parent.as_os_str().is_empty() => Some(current_dir.to_owned()),
             parent => parent.map(Path::to_owned),
         };
         let missing = path.ancestors().take_while(|path| !self.exists(path));
         let missing: Vec<&Path> = missing.filter(|path| !path.as_os_str().is_empty()).collect();
         self.create_dir_all(path)?;
         if missing.is_empty()
-            && let Some(above) = above(path)
+            && let Some(parent_of) = parent_of(path)
         {
             // A process that was killed may have made it and not synced it. Above a folder that
             // somebody made for us there may be one that we may not open.
-            return match self.sync_dir(&above) {
+            return match self.sync_dir(&parent_of) {
                 Err(error) if error.kind() == io::ErrorKind::PermissionDenied => Ok(()),
                 other => other,
             };
         }
-        missing.into_iter().filter_map(above).try_for_each(|above| self.sync_dir(&above))
+        missing
+            .into_iter()
+            .filter_map(parent_of)
+            .try_for_each(|parent_of| self.sync_dir(&parent_of))
     }
 
     /// Replaces a whole small file so that a crash leaves the old or the new content: writes a
     /// neighbour, syncs it, renames it, syncs the folder.
     fn write_atomic(&self, path: &Path, bytes: &[u8]) -> io::Result<()> {
-        let neighbour = neighbour(path);
-        let file = self.open(&neighbour, OpenMode::Create)?;
-        let written = file
+        let temp_path = temp_path_for(path);
+        let file = self.open(&temp_path, OpenMode::Create)?;
+        let result = file
             .set_len(0)
             .and_then(|()| file.write_all_at(&[IoSlice::new(bytes)], 0))
             .and_then(|()| file.sync_data());
-        if let Err(error) = written {
+        if let Err(error) = result {
             // On a full disk it would keep room from others.
-            let _ = self.remove_file(&neighbour);
+            let _ = self.remove_file(&temp_path);
             return Err(error);
         }
-        self.rename(&neighbour, path)?;
+        self.rename(&temp_path, path)?;
         self.sync_dir(path.parent().unwrap_or(Path::new("/")))
     }
 
     /// As [`Disk::write_atomic`], for a file that has to be replaced on a full disk as well: the file before stays
     /// beside it, and gives its blocks to the one after.
     fn replace(&self, path: &Path, bytes: &[u8]) -> io::Result<()> {
-        let neighbour = neighbour(path);
-        let (file, len) = (self.open(&neighbour, OpenMode::Create)?, bytes.len() as u64);
+        let temp_path = temp_path_for(path);
+        let (file, len) = (self.open(&temp_path, OpenMode::Create)?, bytes.len() as u64);
         file.write_all_at(&[IoSlice::new(bytes)], 0)?;
         if file.len()? > len {
             file.set_len(len)?;
         }
         // The next one may be longer. A full disk refuses that, and may do without.
-        let room = (len + SPARE_BYTES).next_multiple_of(SPARE_BYTES);
-        let _ = file.preallocate(room);
+        let reserved_len = (len + SPARE_BYTES).next_multiple_of(SPARE_BYTES);
+        let _ = file.preallocate(reserved_len);
         file.sync_data()?;
         if self.exists(path) {
-            self.exchange(&neighbour, path)?;
+            self.exchange(&temp_path, path)?;
         } else {
-            self.rename(&neighbour, path)?;
-            let spare = self.open(&neighbour, OpenMode::Create);
-            let _ = spare.and_then(|spare| spare.preallocate(room));
+            self.rename(&temp_path, path)?;
+            let spare = self.open(&temp_path, OpenMode::Create);
+            let _ = spare.and_then(|spare| spare.preallocate(reserved_len));
         }
         self.sync_dir(path.parent().unwrap_or(Path::new("/")))
     }
@@ -184,7 +187,7 @@ fn has_too_many_files(error: &io::Error) -> bool {
     })
 }
 
-fn neighbour(path: &Path) -> PathBuf {
+fn temp_path_for(path: &Path) -> PathBuf {
     let mut name = path.file_name().unwrap_or_default().to_owned();
     name.push(".tmp");
     path.with_file_name(name)
@@ -219,7 +222,7 @@ pub trait File: Send + Sync {
     /// must treat the whole log dir as failed and never retry.
     fn sync_data(&self) -> io::Result<()>;
     /// Tells that a range will not be read again soon (`POSIX_FADV_DONTNEED`); a hint.
-    fn forget_cached(&self, offset: u64, len: u64);
+    fn drop_cached(&self, offset: u64, len: u64);
     /// Whether the whole range is in the page cache; `false` if that is unknown.
     fn is_resident(&self, offset: u64, len: u64) -> bool;
     /// The raw descriptor for `sendfile`, where there is one.

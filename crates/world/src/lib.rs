@@ -19,20 +19,20 @@ use std::sync::Arc;
 pub mod bucket;
 pub mod buffers;
 pub mod clock;
-pub mod dice;
 pub mod disk;
 pub mod net;
 pub mod real;
+pub mod rng;
 pub mod simulated;
 pub mod tasks;
 pub mod watch;
 
 pub use bucket::Bucket;
 pub use clock::Clock;
-pub use dice::Dice;
 pub use disk::{Disk, File, OpenMode};
 pub use net::{Incoming, Listener, Net, Stream};
-pub use tasks::{Pool, Tasks, Usage};
+pub use rng::Rng;
+pub use tasks::{Pool, ResourceUsage, Tasks};
 
 /// All that a broker may touch. Cheap to clone.
 #[derive(Clone)]
@@ -44,7 +44,7 @@ pub struct World {
     /// Who can be talked to.
     pub net: Arc<dyn Net>,
     /// Chance.
-    pub dice: Arc<dyn Dice>,
+    pub rng: Arc<dyn Rng>,
     /// Who does the work.
     pub tasks: Arc<dyn Tasks>,
 }

@@ -31,11 +31,11 @@ pub trait Stream: AsyncRead + AsyncWrite + Unpin + Send {
     }
     /// Has the connection end with a reset when it is dropped, also with the whole process, where there is such a
     /// thing: the other side takes that for a failure of the network, and not for an answer.
-    fn reset_when_dropped(&self, resets: bool) {
-        let _ = resets;
+    fn set_reset_on_close(&self, reset: bool) {
+        let _ = reset;
     }
     /// Has the calling shard poll the socket, instead of the shard that opened it.
-    fn move_here(&mut self) -> io::Result<()> {
+    fn move_to_current_shard(&mut self) -> io::Result<()> {
         Ok(())
     }
     /// Sets the sizes of the kernel's buffers. `None` leaves one to the kernel, which adapts it to the link.

@@ -46,14 +46,14 @@ pub trait Tasks: Send + Sync {
     fn run(&self, pool: Pool, work: Box<dyn FnOnce() + Send>);
 
     /// What the process takes of the machine; `None` where that cannot be told. Reads files: call it by [`blocking`].
-    fn usage(&self) -> Option<Usage> {
+    fn usage(&self) -> Option<ResourceUsage> {
         None
     }
 }
 
 /// What a process takes of its machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Usage {
+pub struct ResourceUsage {
     /// Bytes of memory that are its own now.
     pub resident_bytes: u64,
     /// CPU time of all its threads, since its start.
@@ -66,14 +66,14 @@ pub struct Usage {
 
 /// Waits for a shard to end; `Err` if it panicked.
 pub struct ShardHandle {
-    ended: oneshot::Receiver<Result<(), String>>,
+    exit_rx: oneshot::Receiver<Result<(), String>>,
 }
 
 impl ShardHandle {
     /// A handle, and what the runner tells when the shard ended.
     pub fn new() -> (Self, oneshot::Sender<Result<(), String>>) {
-        let (tell, ended) = oneshot::channel();
-        (Self { ended }, tell)
+        let (exit_tx, exit_rx) = oneshot::channel();
+        (Self { exit_rx }, exit_tx)
     }
 }
 
@@ -81,9 +81,9 @@ impl Future for ShardHandle {
     type Output = Result<(), String>;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        Pin::new(&mut self.ended)
+        Pin::new(&mut self.exit_rx)
             .poll(cx)
-            .map(|told| told.unwrap_or_else(|_| Err("the shard was dropped".to_owned())))
+            .map(|result| result.unwrap_or_else(|_| Err("the shard was dropped".to_owned())))
     }
 }
 
@@ -98,15 +98,15 @@ pub async fn blocking<T: Send + 'static>(
     pool: Pool,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> T {
-    let (tell, told) = oneshot::channel();
+    let (result_tx, result_rx) = oneshot::channel();
     tasks.run(
         pool,
         Box::new(move || {
             // The receiver is gone if the asker was cancelled: then nobody wants the result.
-            let _ = tell.send(work());
+            let _ = result_tx.send(work());
         }),
     );
-    told.await.expect("blocking work panicked or its world ended")
+    result_rx.await.expect("blocking work panicked or its world ended")
 }
 
 /// Starts a task on the calling shard. It ends with the shard.
@@ -117,22 +117,22 @@ pub fn spawn_local(future: impl Future<Output = ()> + 'static) -> tokio::task::J
 /// Gives the other tasks of the thread, and what has arrived, their turn now and then in a loop that may be
 /// long: a leader of the quorum that is silent while thousands of files are made is taken for dead.
 #[derive(Debug)]
-pub struct Turns {
-    each: u32,
-    left: u32,
+pub struct PeriodicYield {
+    interval: u32,
+    remaining: u32,
 }
 
-impl Turns {
+impl PeriodicYield {
     /// A turn for the others after every `each` steps.
-    pub fn after_each(each: u32) -> Self {
-        Self { each, left: each }
+    pub fn every(interval: u32) -> Self {
+        Self { interval, remaining: interval }
     }
 
     /// Counts a step.
     pub async fn step(&mut self) {
-        self.left = self.left.saturating_sub(1);
-        if self.left == 0 {
-            self.left = self.each;
+        self.remaining = self.remaining.saturating_sub(1);
+        if self.remaining == 0 {
+            self.remaining = self.interval;
             tokio::task::yield_now().await;
         }
     }

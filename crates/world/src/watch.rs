@@ -37,7 +37,7 @@ pub struct Sender<T> {
 /// Sees the value.
 pub struct Receiver<T> {
     shared: Arc<Shared<T>>,
-    seen: u64,
+    seen_version: u64,
 }
 
 /// A channel that holds `value`.
@@ -48,7 +48,7 @@ pub fn channel<T>(value: T) -> (Sender<T>, Receiver<T>) {
         senders: AtomicUsize::new(1),
         changed: Notify::new(),
     });
-    (Sender { shared: Arc::clone(&shared) }, Receiver { shared, seen: 0 })
+    (Sender { shared: Arc::clone(&shared) }, Receiver { shared, seen_version: 0 })
 }
 
 impl<T> Sender<T> {
@@ -85,8 +85,8 @@ impl<T> Sender<T> {
     /// A receiver for which the present value is not news.
     pub fn subscribe(&self) -> Receiver<T> {
         let shared = Arc::clone(&self.shared);
-        let seen = shared.version.load(Ordering::Acquire);
-        Receiver { shared, seen }
+        let seen_version = shared.version.load(Ordering::Acquire);
+        Receiver { shared, seen_version }
     }
 
     /// Whether nobody can see the value any more.
@@ -104,7 +104,7 @@ impl<T> Receiver<T> {
     /// The value, which is then not news any more.
     pub fn borrow_and_update(&mut self) -> RwLockReadGuard<'_, T> {
         let value = self.shared.read();
-        self.seen = self.shared.version.load(Ordering::Acquire);
+        self.seen_version = self.shared.version.load(Ordering::Acquire);
         value
     }
 
@@ -117,8 +117,8 @@ impl<T> Receiver<T> {
             // Made before looking, so that a change in between wakes it.
             let changed = self.shared.changed.notified();
             let version = self.shared.version.load(Ordering::Acquire);
-            if version != self.seen {
-                self.seen = version;
+            if version != self.seen_version {
+                self.seen_version = version;
                 return Ok(());
             }
             if self.shared.senders.load(Ordering::Acquire) == 0 {
@@ -138,7 +138,7 @@ impl<T> Clone for Sender<T> {
 
 impl<T> Clone for Receiver<T> {
     fn clone(&self) -> Self {
-        Self { shared: Arc::clone(&self.shared), seen: self.seen }
+        Self { shared: Arc::clone(&self.shared), seen_version: self.seen_version }
     }
 }
 
@@ -176,11 +176,11 @@ mod tests {
     }
 
     #[test]
-    fn receivers_wake_in_the_order_in_which_they_began_to_wait() {
+    fn receivers_wake_in_the_order_they_started_waiting() {
         run(async {
             let (sender, receiver) = channel(0);
             let woken = Rc::new(RefCell::new(Vec::new()));
-            let waits: Vec<_> = (0..20)
+            let waiters: Vec<_> = (0..20)
                 .map(|number| {
                     let (mut receiver, woken) = (receiver.clone(), Rc::clone(&woken));
                     spawn_local(async move {
@@ -191,31 +191,31 @@ mod tests {
                 .collect();
             tokio::task::yield_now().await;
             sender.send(7);
-            for wait in waits {
-                wait.await.unwrap();
+            for waiter in waiters {
+                waiter.await.unwrap();
             }
             assert_eq!(*woken.borrow(), (0..20).map(|number| (number, 7)).collect::<Vec<_>>());
         });
     }
 
     #[test]
-    fn a_change_is_news_once_and_closing_comes_after_it() {
+    fn change_is_seen_once_and_before_the_channel_closes() {
         run(async {
             let (sender, mut receiver) = channel(0);
-            let mut late = sender.subscribe();
+            let mut subscriber = sender.subscribe();
             assert!(!sender.send_if_modified(|_| false));
             sender.send(1);
             assert!(!sender.is_closed());
             drop(sender);
             assert_eq!(receiver.changed().await, Ok(()));
             assert_eq!(receiver.changed().await, Err(Closed));
-            assert_eq!(*late.borrow_and_update(), 1);
-            assert_eq!(late.changed().await, Err(Closed));
+            assert_eq!(*subscriber.borrow_and_update(), 1);
+            assert_eq!(subscriber.changed().await, Err(Closed));
         });
     }
 
     #[test]
-    fn a_sender_knows_when_nobody_listens() {
+    fn sender_detects_that_all_receivers_were_dropped() {
         let (sender, receiver) = channel(0);
         let other = sender.clone();
         assert!(!sender.is_closed());

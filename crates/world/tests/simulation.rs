@@ -51,15 +51,15 @@ fn start_echo(simulation: &Simulation, host: HostId) {
     simulation.start(host, |world| Box::pin(echo(world, 9092)));
 }
 
-async fn ask(stream: &mut Box<dyn Stream>, text: &[u8]) -> io::Result<Vec<u8>> {
+async fn round_trip(stream: &mut Box<dyn Stream>, text: &[u8]) -> io::Result<Vec<u8>> {
     stream.write_all(text).await?;
-    let mut answer = vec![0; text.len()];
-    stream.read_exact(&mut answer).await?;
-    Ok(answer)
+    let mut response = vec![0; text.len()];
+    stream.read_exact(&mut response).await?;
+    Ok(response)
 }
 
 /// A server, a client with a connection to it.
-async fn pair(simulation: &Simulation) -> (HostId, HostId, Box<dyn Stream>) {
+async fn connected_pair(simulation: &Simulation) -> (HostId, HostId, Box<dyn Stream>) {
     let (server, client) = (simulation.add_host("server"), simulation.add_host("client"));
     start_echo(simulation, server);
     simulation.sleep(SECOND).await;
@@ -68,53 +68,53 @@ async fn pair(simulation: &Simulation) -> (HostId, HostId, Box<dyn Stream>) {
 }
 
 #[test]
-fn a_killed_process_leaves_what_it_wrote() {
+fn writes_of_a_killed_process_survive() {
     let simulation = simulation(1);
     let host = simulation.add_host("a");
     let world = simulation.world(host);
-    let boot = world.disk.boot_id(Path::new("/"));
+    let boot_id = world.disk.boot_id(Path::new("/"));
     let guard = world.disk.lock(Path::new("/lock")).unwrap();
-    let second = world.disk.lock(Path::new("/lock")).map(|_| ()).unwrap_err();
-    assert_eq!(second.kind(), io::ErrorKind::WouldBlock);
+    let error = world.disk.lock(Path::new("/lock")).map(|_| ()).unwrap_err();
+    assert_eq!(error.kind(), io::ErrorKind::WouldBlock);
     write(&*world.disk, "/f", b"unsynced");
     simulation.kill(host);
     assert!(world.disk.read(Path::new("/f")).is_err(), "a dead process has no disk");
     let world = simulation.world(host);
     assert_eq!(world.disk.read(Path::new("/f")).unwrap(), b"unsynced");
-    assert_eq!(world.disk.boot_id(Path::new("/")), boot);
-    let held = world.disk.lock(Path::new("/lock")).unwrap();
+    assert_eq!(world.disk.boot_id(Path::new("/")), boot_id);
+    let new_guard = world.disk.lock(Path::new("/lock")).unwrap();
     drop(guard);
     assert!(world.disk.lock(Path::new("/lock")).is_err(), "the dead one's guard frees nothing");
-    drop(held);
+    drop(new_guard);
     world.disk.lock(Path::new("/lock")).unwrap();
 }
 
 #[test]
-fn a_folder_that_was_made_durably_survives_every_power_loss() {
+fn synced_directory_survives_every_power_loss() {
     for seed in 0..50 {
         let simulation = simulation(seed);
         let host = simulation.add_host("a");
         simulation.run(async {
-            let folder = Path::new("/srv/data");
-            simulation.world(host).disk.create_dir_all_synced(folder).unwrap();
+            let dir = Path::new("/srv/data");
+            simulation.world(host).disk.create_dir_all_synced(dir).unwrap();
             simulation.power_loss(host);
-            assert!(simulation.world(host).disk.exists(folder), "seed {seed}");
+            assert!(simulation.world(host).disk.exists(dir), "seed {seed}");
         });
     }
 }
 
 #[test]
-fn a_power_loss_changes_the_boot_and_may_lose_what_was_not_synced() {
+fn power_loss_changes_the_boot_id_and_may_lose_unsynced_data() {
     let lost = |seed| {
         let simulation = simulation(seed);
         let host = simulation.add_host("a");
         let world = simulation.world(host);
-        let boot = world.disk.boot_id(Path::new("/"));
+        let boot_id = world.disk.boot_id(Path::new("/"));
         world.disk.write_atomic(Path::new("/safe"), b"safe").unwrap();
         write(&*world.disk, "/f", &[7; 2000]);
         simulation.power_loss(host);
         let world = simulation.world(host);
-        assert_ne!(world.disk.boot_id(Path::new("/")), boot);
+        assert_ne!(world.disk.boot_id(Path::new("/")), boot_id);
         assert_eq!(world.disk.read(Path::new("/safe")).unwrap(), b"safe");
         world.disk.read(Path::new("/f")).map_or(true, |bytes| bytes != [7; 2000])
     };
@@ -123,7 +123,7 @@ fn a_power_loss_changes_the_boot_and_may_lose_what_was_not_synced() {
 }
 
 #[test]
-fn a_disk_fails_when_told_and_recovers() {
+fn disk_fails_on_injected_faults_and_recovers() {
     let simulation = simulation(3);
     let host = simulation.add_host("a");
     let (world, disk) = (simulation.world(host), simulation.disk(host));
@@ -135,21 +135,21 @@ fn a_disk_fails_when_told_and_recovers() {
     assert!(file.sync_data().is_err());
     file.sync_data().unwrap();
     disk.set_capacity(150);
-    let full = file.write_all_at(&[IoSlice::new(&[1; 100])], 100).unwrap_err();
-    assert_eq!(full.kind(), io::ErrorKind::StorageFull);
+    let error = file.write_all_at(&[IoSlice::new(&[1; 100])], 100).unwrap_err();
+    assert_eq!(error.kind(), io::ErrorKind::StorageFull);
     disk.fail_reads(1);
     assert!(world.disk.read(Path::new("/f")).is_err());
-    disk.rot(Path::new("/f"), 3, 0).unwrap();
+    disk.corrupt(Path::new("/f"), 3, 0).unwrap();
     assert_eq!(world.disk.read(Path::new("/f")).unwrap()[..5], [1, 1, 1, 0, 1]);
     assert_eq!(disk.files(), [("/f".into(), 150)]);
-    let colds = (0..100).filter(|_| file.read_at_nowait(&mut [0], 0).is_err()).count();
-    assert!((1..50).contains(&colds), "{colds}");
+    let cache_misses = (0..100).filter(|_| file.read_at_nowait(&mut [0], 0).is_err()).count();
+    assert!((1..50).contains(&cache_misses), "{cache_misses}");
 }
 
 #[test]
-fn a_file_is_replaced_on_a_full_disk_and_a_power_loss_leaves_the_old_or_the_new() {
+fn replace_works_on_a_full_disk_and_survives_a_power_loss() {
     let path = Path::new("/f");
-    let found: BTreeSet<Vec<u8>> = (0..20)
+    let actual: BTreeSet<Vec<u8>> = (0..20)
         .map(|seed| {
             let simulation = simulation(seed);
             let host = simulation.add_host("a");
@@ -171,104 +171,104 @@ fn a_file_is_replaced_on_a_full_disk_and_a_power_loss_leaves_the_old_or_the_new(
             simulation.world(host).disk.read(path).unwrap()
         })
         .collect();
-    assert_eq!(found, [b"five".to_vec()].into());
+    assert_eq!(actual, [b"five".to_vec()].into());
 }
 
 #[test]
-fn a_stream_is_ordered_whatever_the_delays() {
+fn stream_stays_ordered_under_random_delays() {
     let simulation = simulation(4);
     simulation.run(async {
         simulation.set_net_faults(NetFaults {
             delay: Duration::from_millis(1)..Duration::from_millis(500),
             short_write: 500,
         });
-        let (_, _, stream) = pair(&simulation).await;
+        let (_, _, stream) = connected_pair(&simulation).await;
         let (mut read, mut write) = tokio::io::split(stream);
         let sent: Vec<u8> = (0..200_000_u32).flat_map(u32::to_le_bytes).collect();
         let expected = sent.clone();
         // More than all buffers hold, so that writing and reading must go on together.
         let writer = spawn_local(async move {
-            for piece in sent.chunks(50_000) {
-                write.write_all(piece).await.unwrap();
+            for chunk in sent.chunks(50_000) {
+                write.write_all(chunk).await.unwrap();
             }
             write.shutdown().await.unwrap();
         });
-        let mut found = Vec::new();
-        read.read_to_end(&mut found).await.unwrap();
-        assert!(found == expected);
+        let mut actual = Vec::new();
+        read.read_to_end(&mut actual).await.unwrap();
+        assert!(actual == expected);
         writer.await.unwrap();
     });
 }
 
 #[test]
-fn a_cut_link_delays_what_was_sent_until_it_is_healed() {
+fn blocked_link_delays_data_until_it_is_healed() {
     let simulation = simulation(5);
     simulation.run(async {
-        let (server, client, mut stream) = pair(&simulation).await;
-        simulation.cut(server, client);
-        let within = simulation.within(10 * SECOND, ask(&mut stream, b"hello")).await;
-        assert!(within.is_none(), "one way is cut");
+        let (server, client, mut stream) = connected_pair(&simulation).await;
+        simulation.block_link(server, client);
+        let result = simulation.timeout(10 * SECOND, round_trip(&mut stream, b"hello")).await;
+        assert!(result.is_none(), "one way is cut");
         let connecting = simulation.world(client).net.connect("server", 9092);
-        assert!(simulation.within(10 * SECOND, connecting).await.is_none());
+        assert!(simulation.timeout(10 * SECOND, connecting).await.is_none());
         simulation.heal_all();
-        let mut answer = [0; 5];
-        simulation.within(SECOND, stream.read_exact(&mut answer)).await.unwrap().unwrap();
-        assert_eq!(&answer, b"hello");
-        simulation.cut(client, server);
-        assert!(simulation.within(10 * SECOND, ask(&mut stream, b"x")).await.is_none());
+        let mut response = [0; 5];
+        simulation.timeout(SECOND, stream.read_exact(&mut response)).await.unwrap().unwrap();
+        assert_eq!(&response, b"hello");
+        simulation.block_link(client, server);
+        assert!(simulation.timeout(10 * SECOND, round_trip(&mut stream, b"x")).await.is_none());
     });
 }
 
 #[test]
-fn the_peers_of_a_killed_process_find_out_and_new_ones_are_refused() {
+fn kill_breaks_connections_and_refuses_new_ones() {
     let simulation = simulation(6);
     simulation.run(async {
-        let (server, client, mut stream) = pair(&simulation).await;
-        assert_eq!(ask(&mut stream, b"hello").await.unwrap(), b"hello");
+        let (server, client, mut stream) = connected_pair(&simulation).await;
+        assert_eq!(round_trip(&mut stream, b"hello").await.unwrap(), b"hello");
         simulation.kill(server);
-        assert!(simulation.within(SECOND, ask(&mut stream, b"x")).await.unwrap().is_err());
+        assert!(simulation.timeout(SECOND, round_trip(&mut stream, b"x")).await.unwrap().is_err());
         let net = simulation.world(client).net;
-        let refused = net.connect("10.0.0.1", 9092).await.map(|_| ()).unwrap_err();
-        assert_eq!(refused.kind(), io::ErrorKind::ConnectionRefused);
+        let error = net.connect("10.0.0.1", 9092).await.map(|_| ()).unwrap_err();
+        assert_eq!(error.kind(), io::ErrorKind::ConnectionRefused);
         assert!(net.connect("nobody", 9092).await.is_err());
         start_echo(&simulation, server);
         simulation.sleep(SECOND).await;
         let mut stream = net.connect("10.0.0.1", 9092).await.unwrap();
-        assert_eq!(ask(&mut stream, b"again").await.unwrap(), b"again");
+        assert_eq!(round_trip(&mut stream, b"again").await.unwrap(), b"again");
     });
 }
 
 #[test]
-fn a_machine_without_power_is_silent_until_it_is_back() {
+fn host_without_power_is_silent_until_it_restarts() {
     let simulation = simulation(7);
     simulation.run(async {
-        let (server, client, mut stream) = pair(&simulation).await;
+        let (server, client, mut stream) = connected_pair(&simulation).await;
         simulation.power_loss(server);
-        assert!(simulation.within(30 * SECOND, ask(&mut stream, b"x")).await.is_none());
+        assert!(simulation.timeout(30 * SECOND, round_trip(&mut stream, b"x")).await.is_none());
         let net = simulation.world(client).net;
-        assert!(simulation.within(SECOND, net.connect("server", 9092)).await.is_none());
+        assert!(simulation.timeout(SECOND, net.connect("server", 9092)).await.is_none());
         start_echo(&simulation, server);
         let mut byte = [0];
-        let reset = simulation.within(SECOND, stream.read(&mut byte)).await.unwrap().unwrap_err();
+        let reset = simulation.timeout(SECOND, stream.read(&mut byte)).await.unwrap().unwrap_err();
         assert_eq!(reset.kind(), io::ErrorKind::ConnectionReset);
         net.connect("server", 9092).await.unwrap();
     });
 }
 
 #[test]
-fn a_paused_process_does_nothing_and_then_goes_on() {
+fn paused_process_responds_after_the_pause() {
     let simulation = simulation(8);
     simulation.run(async {
-        let (server, _, mut stream) = pair(&simulation).await;
+        let (server, _, mut stream) = connected_pair(&simulation).await;
         simulation.pause(server, 20 * SECOND);
         let before = simulation.elapsed();
-        assert_eq!(ask(&mut stream, b"hello").await.unwrap(), b"hello");
+        assert_eq!(round_trip(&mut stream, b"hello").await.unwrap(), b"hello");
         assert!(simulation.elapsed() - before >= 20 * SECOND);
     });
 }
 
 #[test]
-fn the_tasks_of_a_killed_process_do_nothing_more() {
+fn tasks_of_a_killed_process_stop() {
     let simulation = simulation(9);
     simulation.run(async {
         let host = simulation.add_host("a");
@@ -305,14 +305,14 @@ fn the_tasks_of_a_killed_process_do_nothing_more() {
 }
 
 #[test]
-fn a_process_can_end_itself() {
+fn process_can_kill_itself() {
     let simulation = simulation(10);
     simulation.run(async {
         let host = simulation.add_host("a");
-        let inside = simulation.clone();
+        let handle = simulation.clone();
         simulation.start(host, move |world| {
             Box::pin(async move {
-                inside.kill(host);
+                handle.kill(host);
                 assert!(world.disk.open(Path::new("/f"), OpenMode::Create).is_err());
                 world.clock.sleep(SECOND).await;
                 unreachable!("it is dead");
@@ -355,24 +355,25 @@ fn blocking_work_takes_virtual_time() {
 }
 
 #[test]
-fn a_bucket_keeps_conditions_and_loses_answers() {
+fn bucket_enforces_preconditions_and_injects_faults() {
     let simulation = simulation(13);
     simulation.run(async {
         let host = simulation.add_host("a");
         let bucket = simulation.bucket(host);
         let bytes = || Bytes::from_static(b"x");
-        let tag = bucket.put("a/1", bytes(), Condition::Absent).await.unwrap();
-        let twice = bucket.put("a/1", bytes(), Condition::Absent).await;
-        assert_eq!(twice, Err(BucketError::Conflict("a/1".to_owned())));
-        bucket.put("a/1", bytes(), Condition::Tag(tag.clone())).await.unwrap();
-        assert!(bucket.put("a/1", bytes(), Condition::Tag(tag)).await.is_err());
+        let etag = bucket.put("a/1", bytes(), Condition::Absent).await.unwrap();
+        let result = bucket.put("a/1", bytes(), Condition::Absent).await;
+        assert_eq!(result, Err(BucketError::Conflict("a/1".to_owned())));
+        bucket.put("a/1", bytes(), Condition::Tag(etag.clone())).await.unwrap();
+        assert!(bucket.put("a/1", bytes(), Condition::Tag(etag)).await.is_err());
         bucket.put("a/2", bytes(), Condition::None).await.unwrap();
         assert_eq!(bucket.list("a/", Some("a/1"), 10).await.unwrap(), ["a/2"]);
         simulation.set_bucket_faults(BucketFaults { stale_list: 1000, ..BucketFaults::default() });
         assert_eq!(bucket.list("a/", None, 10).await.unwrap(), ["a/1"]);
-        simulation.set_bucket_faults(BucketFaults { answer_lost: 1000, ..BucketFaults::default() });
-        let lost = bucket.delete("a/2").await.unwrap_err();
-        assert!(matches!(lost, BucketError::Unavailable(_)));
+        simulation
+            .set_bucket_faults(BucketFaults { response_lost: 1000, ..BucketFaults::default() });
+        let error = bucket.delete("a/2").await.unwrap_err();
+        assert!(matches!(error, BucketError::Unavailable(_)));
         simulation.set_bucket_faults(BucketFaults::default());
         assert_eq!(bucket.get("a/2").await, Err(BucketError::NotFound("a/2".to_owned())));
         simulation.set_bucket_faults(BucketFaults { refused: 1000, ..BucketFaults::default() });
@@ -381,64 +382,65 @@ fn a_bucket_keeps_conditions_and_loses_answers() {
 }
 
 #[test]
-fn a_process_is_held_up_behind_the_request_that_somebody_waits_for() {
+fn breakpoint_holds_the_response_to_the_matching_request() {
     let simulation = simulation(15);
     simulation.run(async {
         let (host, second) = (simulation.add_host("a"), Duration::from_secs(1));
-        let (bucket, others) =
+        let (bucket, other_bucket) =
             (simulation.bucket(host), simulation.bucket(simulation.add_host("b")));
-        let is_it = |what: &str| what.starts_with("put 2");
+        let matches = |line: &str| line.starts_with("put 2");
         let puts = async {
             for key in ["1", "2"] {
                 bucket.put(key, Bytes::new(), Condition::None).await.unwrap();
             }
             simulation.elapsed()
         };
-        let holds = async {
-            let _held = simulation.hold_at_bucket(host, is_it, second).await.unwrap();
-            assert_eq!(others.list("", None, 10).await.unwrap(), ["1", "2"]);
+        let holder = async {
+            let _hold = simulation.hold_bucket_response(host, matches, second).await.unwrap();
+            assert_eq!(other_bucket.list("", None, 10).await.unwrap(), ["1", "2"]);
             simulation.sleep(10 * second).await;
         };
-        assert!(tokio::join!(puts, holds).0 > 10 * second);
-        assert!(simulation.hold_at_bucket(host, is_it, second).await.is_none());
+        assert!(tokio::join!(puts, holder).0 > 10 * second);
+        assert!(simulation.hold_bucket_response(host, matches, second).await.is_none());
         let put = bucket.put("2", Bytes::new(), Condition::None);
-        assert!(simulation.within(second, put).await.is_some(), "nobody waits any more");
+        assert!(simulation.timeout(second, put).await.is_some(), "nobody waits any more");
     });
 }
 
 #[test]
-fn a_write_that_failed_may_still_happen_and_not_for_ever() {
+fn failed_write_may_take_effect_within_a_bounded_delay() {
     let simulation = simulation(14);
     simulation.run(async {
         let bucket = simulation.bucket(simulation.add_host("a"));
         let bytes = || Bytes::from_static(b"x");
-        simulation.set_bucket_faults(BucketFaults { late: 1000, ..BucketFaults::default() });
+        simulation
+            .set_bucket_faults(BucketFaults { delayed_write: 1000, ..BucketFaults::default() });
         for key in 0..20 {
-            let late = bucket.put(&key.to_string(), bytes(), Condition::None).await.unwrap_err();
-            assert!(matches!(late, BucketError::Unavailable(_)));
+            let error = bucket.put(&key.to_string(), bytes(), Condition::None).await.unwrap_err();
+            assert!(matches!(error, BucketError::Unavailable(_)));
         }
         simulation.set_bucket_faults(BucketFaults::default());
-        let soon = bucket.list("", None, 100).await.unwrap().len();
+        let visible_before = bucket.list("", None, 100).await.unwrap().len();
         simulation.sleep(30 * SECOND).await;
-        let all = bucket.list("", None, 100).await.unwrap().len();
-        assert!(soon < 20 && all == 20, "{soon} {all}");
+        let visible_after = bucket.list("", None, 100).await.unwrap().len();
+        assert!(visible_before < 20 && visible_after == 20, "{visible_before} {visible_after}");
     });
 }
 
 #[test]
-fn a_large_object_is_there_once_although_the_answers_were_lost() {
+fn multipart_upload_survives_lost_responses() {
     let simulation = simulation(15);
     simulation.run(async {
         let bucket = simulation.bucket(simulation.add_host("a"));
-        let lost = BucketFaults { answer_lost: 1000, ..BucketFaults::default() };
+        let lose_responses = BucketFaults { response_lost: 1000, ..BucketFaults::default() };
         let part = Bytes::from(vec![7; PART_BYTES_MIN]);
         let mut upload = bucket.upload("a");
-        simulation.set_bucket_faults(lost.clone());
-        upload.add(part.clone()).await.unwrap_err();
+        simulation.set_bucket_faults(lose_responses.clone());
+        upload.add_part(part.clone()).await.unwrap_err();
         simulation.set_bucket_faults(BucketFaults::default());
-        upload.add(part.clone()).await.unwrap();
+        upload.add_part(part.clone()).await.unwrap();
         assert_eq!(bucket.list("", None, 9).await.unwrap(), [""; 0]);
-        simulation.set_bucket_faults(lost);
+        simulation.set_bucket_faults(lose_responses);
         upload.finish(Bytes::from_static(b"end")).await.unwrap_err();
         simulation.set_bucket_faults(BucketFaults::default());
         upload.finish(Bytes::from_static(b"end")).await.unwrap();
@@ -449,7 +451,7 @@ fn a_large_object_is_there_once_although_the_answers_were_lost() {
 }
 
 /// Some of everything, with faults.
-fn story(seed: u64) -> Trace {
+fn run_scenario(seed: u64) -> Trace {
     let simulation = simulation(seed);
     simulation.run(async {
         let server = simulation.add_host("server");
@@ -464,8 +466,8 @@ fn story(seed: u64) -> Trace {
                         let Ok(mut stream) = world.net.connect("server", 9092).await else {
                             continue;
                         };
-                        let text = world.dice.next_u64("text").to_le_bytes();
-                        if ask(&mut stream, &text).await.is_ok() {
+                        let text = world.rng.next_u64("text").to_le_bytes();
+                        if round_trip(&mut stream, &text).await.is_ok() {
                             let disk = world.disk.clone();
                             blocking(&*world.tasks, Pool::Flush, move || {
                                 write(&*disk, &format!("/{round}"), &text);
@@ -476,15 +478,15 @@ fn story(seed: u64) -> Trace {
                 })
             });
         }
-        let mut random = simulation.random("faults");
+        let mut rng = simulation.random("faults");
         for _ in 0..5 {
-            simulation.sleep(random.duration(&(Duration::ZERO..SECOND))).await;
-            match random.index(3) {
+            simulation.sleep(rng.duration(&(Duration::ZERO..SECOND))).await;
+            match rng.index(3) {
                 0 => simulation.kill(server),
                 1 => simulation.power_loss(server),
-                _ => simulation.cut(clients[0], server),
+                _ => simulation.block_link(clients[0], server),
             }
-            simulation.sleep(random.duration(&(Duration::ZERO..SECOND))).await;
+            simulation.sleep(rng.duration(&(Duration::ZERO..SECOND))).await;
             simulation.heal_all();
             if !simulation.is_running(server) {
                 start_echo(&simulation, server);
@@ -492,18 +494,18 @@ fn story(seed: u64) -> Trace {
         }
         simulation.power_loss(clients[1]);
         for (path, len) in simulation.disk(clients[1]).files() {
-            simulation.note(format_args!("{} {len}", path.display()));
+            simulation.record(format_args!("{} {len}", path.display()));
         }
     });
     simulation.trace()
 }
 
 #[test]
-fn one_seed_gives_one_trace() {
+fn same_seed_produces_the_same_trace() {
     for seed in 0..10 {
-        let (one, two) = (story(seed), story(seed));
-        assert_eq!(one.first_difference(&two), None, "seed {seed}");
-        assert!(one.events() > 300, "{}", one.events());
-        assert_ne!(one.hash(), story(seed + 100).hash());
+        let (first, second) = (run_scenario(seed), run_scenario(seed));
+        assert_eq!(first.first_difference(&second), None, "seed {seed}");
+        assert!(first.events() > 300, "{}", first.events());
+        assert_ne!(first.hash(), run_scenario(seed + 100).hash());
     }
 }

@@ -2,14 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use super::{Holds, Rule};
+use super::{Predicate, Rule};
 use crate::ClusterSpec;
 use crate::cluster::{ListenerType, NamespacesFrom, NodePool, PoolRoles};
 use crate::registry::REGISTRY_PORT;
 use crate::security::AuthenticationType;
 
 /// Broker settings that follow from the Cluster itself, and may not be set in `config`.
-pub const OWNED_SETTINGS: [&str; 12] = [
+pub const MANAGED_SETTINGS: [&str; 12] = [
     "advertised.listeners",
     "broker.id",
     "broker.rack",
@@ -38,7 +38,7 @@ pub const BUCKET_SETTINGS: [&str; 9] = [
 ];
 
 /// Names of listeners, of ports and of what a Service is called after: another listener may not have them.
-pub const TAKEN_LISTENERS: [&str; 7] =
+pub const RESERVED_LISTENER_NAMES: [&str; 7] =
     ["bootstrap", "brokers", "connection", "controller", "forward", "http", "internal"];
 
 pub(super) const RULES: &[Rule<ClusterSpec>] = &[
@@ -46,14 +46,14 @@ pub(super) const RULES: &[Rule<ClusterSpec>] = &[
         field: ".storage.size",
         cel: "quantity(string(self.storage.size)).isGreaterThan(quantity('0'))",
         message: "must be greater than zero",
-        holds: Holds::Always(|new| new.storage.size.bytes().is_ok_and(|bytes| bytes > 0)),
+        predicate: Predicate::Always(|new| new.storage.size.bytes().is_ok_and(|bytes| bytes > 0)),
     },
     Rule {
         field: ".storage.size",
         cel: "quantity(string(self.storage.size))\
               .compareTo(quantity(string(oldSelf.storage.size))) >= 0",
         message: "cannot shrink; hint: add a second Cluster and copy the topics to it",
-        holds: Holds::OnUpdate(|new, old| {
+        predicate: Predicate::OnUpdate(|new, old| {
             match (new.storage.size.bytes(), old.storage.size.bytes()) {
                 (Ok(new), Ok(old)) => new >= old,
                 (Ok(_), Err(_)) => true,
@@ -69,7 +69,9 @@ pub(super) const RULES: &[Rule<ClusterSpec>] = &[
               'process.roles'].all(key, !(key in self.config))",
         message: "contains a setting that the operator manages (ids, roles, listeners, log \
                   directories); hint: remove it",
-        holds: Holds::Always(|new| !OWNED_SETTINGS.iter().any(|key| new.config.contains_key(*key))),
+        predicate: Predicate::Always(|new| {
+            !MANAGED_SETTINGS.iter().any(|key| new.config.contains_key(*key))
+        }),
     },
     Rule {
         field: ".config",
@@ -78,7 +80,7 @@ pub(super) const RULES: &[Rule<ClusterSpec>] = &[
               'klamm.tier.region', 'klamm.tier.restore', 'klamm.tier.takeover'] \
               .all(key, !(key in self.config))",
         message: "contains a tiered storage setting; hint: use tieredStorage instead",
-        holds: Holds::Always(|new| {
+        predicate: Predicate::Always(|new| {
             !BUCKET_SETTINGS.iter().any(|key| new.config.contains_key(*key))
         }),
     },
@@ -88,10 +90,12 @@ pub(super) const RULES: &[Rule<ClusterSpec>] = &[
               self.tieredStorage.bucket == oldSelf.tieredStorage.bucket)",
         message: "cannot be removed or change its bucket: tiered data would become unreadable; \
                   hint: add a second Cluster and copy the topics to it",
-        holds: Holds::OnUpdate(|new, old| match (&new.tiered_storage, &old.tiered_storage) {
-            (Some(new), Some(old)) => new.bucket == old.bucket,
-            (None, Some(_)) => false,
-            (_, None) => true,
+        predicate: Predicate::OnUpdate(|new, old| {
+            match (&new.tiered_storage, &old.tiered_storage) {
+                (Some(new), Some(old)) => new.bucket == old.bucket,
+                (None, Some(_)) => false,
+                (_, None) => true,
+            }
         }),
     },
     Rule {
@@ -100,16 +104,17 @@ pub(super) const RULES: &[Rule<ClusterSpec>] = &[
               has(self.tieredStorage.credentials.secretName) != \
               has(self.tieredStorage.credentials.serviceAccountName)",
         message: "must set exactly one of secretName and serviceAccountName",
-        holds: Holds::Always(|new| {
-            let named = new.tiered_storage.as_ref().and_then(|it| it.credentials.as_ref());
-            named.is_none_or(|it| it.secret_name.is_some() != it.service_account_name.is_some())
+        predicate: Predicate::Always(|new| {
+            let credentials = new.tiered_storage.as_ref().and_then(|it| it.credentials.as_ref());
+            credentials
+                .is_none_or(|it| it.secret_name.is_some() != it.service_account_name.is_some())
         }),
     },
     Rule {
         field: ".bootstrap",
         cel: "!has(self.bootstrap) || has(self.tieredStorage)",
         message: "requires a bucket to restore from; hint: set tieredStorage",
-        holds: Holds::Always(|new| new.bootstrap.is_none() || new.tiered_storage.is_some()),
+        predicate: Predicate::Always(|new| new.bootstrap.is_none() || new.tiered_storage.is_some()),
     },
     Rule {
         field: ".bootstrap",
@@ -120,12 +125,12 @@ pub(super) const RULES: &[Rule<ClusterSpec>] = &[
               (has(oldSelf.bootstrap.fromBucket.mode) && \
               oldSelf.bootstrap.fromBucket.mode == 'ReadOnly')))",
         message: "is immutable, except for takeover; hint: restore into a second Cluster",
-        holds: Holds::OnUpdate(|new, old| {
-            let begins = |spec: &ClusterSpec| {
-                let from = spec.bootstrap.as_ref().map(|it| &it.from_bucket);
-                from.map(|it| (it.cluster_id.clone(), it.mode))
+        predicate: Predicate::OnUpdate(|new, old| {
+            let restore_source = |spec: &ClusterSpec| {
+                let from_bucket = spec.bootstrap.as_ref().map(|it| &it.from_bucket);
+                from_bucket.map(|it| (it.cluster_id.clone(), it.mode))
             };
-            begins(new) == begins(old)
+            restore_source(new) == restore_source(old)
         }),
     },
     Rule {
@@ -134,7 +139,7 @@ pub(super) const RULES: &[Rule<ClusterSpec>] = &[
               (!has(self.storage.storageClassName) || \
               self.storage.storageClassName == oldSelf.storage.storageClassName)",
         message: "is immutable; hint: add a second Cluster and copy the topics to it",
-        holds: Holds::OnUpdate(|new, old| {
+        predicate: Predicate::OnUpdate(|new, old| {
             new.storage.storage_class_name == old.storage.storage_class_name
         }),
     },
@@ -142,13 +147,13 @@ pub(super) const RULES: &[Rule<ClusterSpec>] = &[
         field: ".replicas",
         cel: "!has(self.replicas) || !has(self.nodePools) || size(self.nodePools) == 0",
         message: "cannot be combined with nodePools; hint: set replicas in each pool",
-        holds: Holds::Always(|new| new.replicas.is_none() || new.node_pools.is_empty()),
+        predicate: Predicate::Always(|new| new.replicas.is_none() || new.node_pools.is_empty()),
     },
     Rule {
         field: ".ordinals",
         cel: "!has(self.ordinals) || !has(self.nodePools) || size(self.nodePools) == 0",
         message: "cannot be combined with nodePools; hint: set ordinals in each pool",
-        holds: Holds::Always(|new| new.ordinals.is_none() || new.node_pools.is_empty()),
+        predicate: Predicate::Always(|new| new.ordinals.is_none() || new.node_pools.is_empty()),
     },
     Rule {
         field: ".nodePools",
@@ -156,7 +161,9 @@ pub(super) const RULES: &[Rule<ClusterSpec>] = &[
               pool.ordinals.start + pool.replicas <= 100)",
         message: "ordinals.start plus replicas must not exceed 100, or node ids could overlap \
                   between pools; hint: add a second pool",
-        holds: Holds::Always(|new| new.node_pools.iter().all(|pool| pool.pods().end <= 100)),
+        predicate: Predicate::Always(|new| {
+            new.node_pools.iter().all(|pool| pool.pods().end <= 100)
+        }),
     },
     Rule {
         field: ".nodePools",
@@ -164,7 +171,9 @@ pub(super) const RULES: &[Rule<ClusterSpec>] = &[
               (has(oldSelf.nodePools) && size(oldSelf.nodePools) > 0)",
         message: "cannot be introduced or removed after creation; hint: add a second Cluster and copy \
                   the topics to it",
-        holds: Holds::OnUpdate(|new, old| new.node_pools.is_empty() == old.node_pools.is_empty()),
+        predicate: Predicate::OnUpdate(|new, old| {
+            new.node_pools.is_empty() == old.node_pools.is_empty()
+        }),
     },
     Rule {
         field: ".nodePools",
@@ -172,11 +181,13 @@ pub(super) const RULES: &[Rule<ClusterSpec>] = &[
               one.name == other.name || one.firstId + 100 <= other.firstId || \
               other.firstId + 100 <= one.firstId))",
         message: "firstId values must be at least 100 apart",
-        holds: Holds::Always(|new| {
-            let apart = |one: &NodePool, other: &NodePool| {
-                one.name == other.name || one.first_id.abs_diff(other.first_id) >= 100
+        predicate: Predicate::Always(|new| {
+            let is_disjoint = |pool: &NodePool, other: &NodePool| {
+                pool.name == other.name || pool.first_id.abs_diff(other.first_id) >= 100
             };
-            new.node_pools.iter().all(|one| new.node_pools.iter().all(|other| apart(one, other)))
+            new.node_pools
+                .iter()
+                .all(|pool| new.node_pools.iter().all(|other| is_disjoint(pool, other)))
         }),
     },
     Rule {
@@ -184,11 +195,11 @@ pub(super) const RULES: &[Rule<ClusterSpec>] = &[
         cel: "!has(self.nodePools) || !has(oldSelf.nodePools) || oldSelf.nodePools.all(old, \
               self.nodePools.all(new, new.name != old.name || new.firstId == old.firstId))",
         message: "firstId is immutable; hint: add a second pool",
-        holds: Holds::OnUpdate(|new, old| {
-            let keeps = |old: &NodePool, new: &NodePool| {
+        predicate: Predicate::OnUpdate(|new, old| {
+            let is_unchanged = |old: &NodePool, new: &NodePool| {
                 new.name != old.name || new.first_id == old.first_id
             };
-            old.node_pools.iter().all(|old| new.node_pools.iter().all(|new| keeps(old, new)))
+            old.node_pools.iter().all(|old| new.node_pools.iter().all(|new| is_unchanged(old, new)))
         }),
     },
     Rule {
@@ -200,10 +211,10 @@ pub(super) const RULES: &[Rule<ClusterSpec>] = &[
               (has(new.roles) && new.roles == 'Controller') == \
               (has(old.roles) && old.roles == 'Controller'))))",
         message: "roles is immutable; hint: add a second pool",
-        holds: Holds::OnUpdate(|new, old| {
-            let keeps =
+        predicate: Predicate::OnUpdate(|new, old| {
+            let is_unchanged =
                 |old: &NodePool, new: &NodePool| new.name != old.name || new.roles == old.roles;
-            old.node_pools.iter().all(|old| new.node_pools.iter().all(|new| keeps(old, new)))
+            old.node_pools.iter().all(|old| new.node_pools.iter().all(|new| is_unchanged(old, new)))
         }),
     },
     Rule {
@@ -211,7 +222,7 @@ pub(super) const RULES: &[Rule<ClusterSpec>] = &[
         cel: "!has(self.nodePools) || size(self.nodePools) == 0 || \
               self.nodePools.exists(pool, !has(pool.roles) || pool.roles != 'Broker')",
         message: "must include a pool of controllers; hint: roles: Combined or Controller",
-        holds: Holds::Always(|new| {
+        predicate: Predicate::Always(|new| {
             new.node_pools.is_empty()
                 || new.node_pools.iter().any(|pool| pool.roles != PoolRoles::Broker)
         }),
@@ -221,7 +232,7 @@ pub(super) const RULES: &[Rule<ClusterSpec>] = &[
         cel: "!has(self.nodePools) || size(self.nodePools) == 0 || \
               self.nodePools.exists(pool, !has(pool.roles) || pool.roles != 'Controller')",
         message: "must include a pool of brokers; hint: roles: Combined or Broker",
-        holds: Holds::Always(|new| {
+        predicate: Predicate::Always(|new| {
             new.node_pools.is_empty()
                 || new.node_pools.iter().any(|pool| pool.roles != PoolRoles::Controller)
         }),
@@ -231,7 +242,7 @@ pub(super) const RULES: &[Rule<ClusterSpec>] = &[
         cel: "!has(self.listeners) || self.listeners.all(one, !(one.port in [9090, 9091, 9644]) && \
               self.listeners.all(other, one.name == other.name || one.port != other.port))",
         message: "must have unique ports; 9090, 9091 and 9644 are reserved",
-        holds: Holds::Always(|new| {
+        predicate: Predicate::Always(|new| {
             let mut ports: BTreeSet<i32> = [9090, 9091, 9644].into();
             new.listeners.iter().all(|listener| ports.insert(listener.port))
         }),
@@ -243,8 +254,8 @@ pub(super) const RULES: &[Rule<ClusterSpec>] = &[
               'forward', 'http', 'internal']))",
         message: "must not use a reserved name: bootstrap, brokers, connection, controller, \
                   forward, http or internal",
-        holds: Holds::Always(|new| {
-            new.listeners.iter().all(|it| !TAKEN_LISTENERS.contains(&it.name.as_str()))
+        predicate: Predicate::Always(|new| {
+            new.listeners.iter().all(|it| !RESERVED_LISTENER_NAMES.contains(&it.name.as_str()))
         }),
     },
     Rule {
@@ -252,7 +263,7 @@ pub(super) const RULES: &[Rule<ClusterSpec>] = &[
         cel: "!has(self.allowedNamespaces) || !has(self.allowedNamespaces.names) || \
               size(self.allowedNamespaces.names) == 0 || self.allowedNamespaces.from == 'Names'",
         message: "requires from: Names",
-        holds: Holds::Always(|new| {
+        predicate: Predicate::Always(|new| {
             let allowed = &new.allowed_namespaces;
             allowed.names.is_empty() || allowed.from == NamespacesFrom::Names
         }),
@@ -263,7 +274,7 @@ pub(super) const RULES: &[Rule<ClusterSpec>] = &[
               (!has(it.certificateSecretName) && (!has(it.authentication) || \
               it.authentication.type == 'SCRAM')))",
         message: "need tls: true for certificateSecretName and for TLS or OAuth authentication",
-        holds: Holds::Always(|new| {
+        predicate: Predicate::Always(|new| {
             new.listeners.iter().all(|it| {
                 it.tls
                     || (it.certificate_secret_name.is_none()
@@ -278,9 +289,10 @@ pub(super) const RULES: &[Rule<ClusterSpec>] = &[
         cel: "!has(self.listeners) || self.listeners.all(it, !has(it.authentication) || \
               has(it.authentication.oauth) == (it.authentication.type == 'OAuth'))",
         message: "must have authentication.oauth if, and only if, the type is OAuth",
-        holds: Holds::Always(|new| {
-            let mut all = new.listeners.iter().filter_map(|it| it.authentication.as_ref());
-            all.all(|it| it.oauth.is_some() == (it.type_ == AuthenticationType::OAuth))
+        predicate: Predicate::Always(|new| {
+            let mut authentications =
+                new.listeners.iter().filter_map(|it| it.authentication.as_ref());
+            authentications.all(|it| it.oauth.is_some() == (it.type_ == AuthenticationType::OAuth))
         }),
     },
     Rule {
@@ -289,8 +301,8 @@ pub(super) const RULES: &[Rule<ClusterSpec>] = &[
               || self.security.internal == 'MutualTLS'",
         message: "requires security.internal: MutualTLS, because the internal listener bypasses \
                   ACLs",
-        holds: Holds::Always(|new| {
-            new.authorization.is_none() || new.wants_internal_tls() == Some(true)
+        predicate: Predicate::Always(|new| {
+            new.authorization.is_none() || new.desired_internal_tls() == Some(true)
         }),
     },
     Rule {
@@ -299,7 +311,7 @@ pub(super) const RULES: &[Rule<ClusterSpec>] = &[
               'super.users'].all(key, !has(self.authorization) || !(key in self.config))",
         message: "replaces authorizer.class.name, klamm.super.listeners and super.users; hint: \
                   remove them from config",
-        holds: Holds::Always(|new| {
+        predicate: Predicate::Always(|new| {
             let keys = ["authorizer.class.name", "klamm.super.listeners", "super.users"];
             new.authorization.is_none() || !keys.iter().any(|key| new.config.contains_key(*key))
         }),
@@ -310,7 +322,7 @@ pub(super) const RULES: &[Rule<ClusterSpec>] = &[
               !has(it.storage.size) || \
               quantity(string(it.storage.size)).isGreaterThan(quantity('0')))",
         message: "storage.size must be greater than zero",
-        holds: Holds::Always(|new| {
+        predicate: Predicate::Always(|new| {
             new.node_pools
                 .iter()
                 .filter_map(|it| it.storage.as_ref()?.size.as_ref())
@@ -328,15 +340,15 @@ pub(super) const RULES: &[Rule<ClusterSpec>] = &[
               new.storage.storageClassName : '') == (has(old.storage) && \
               has(old.storage.storageClassName) ? old.storage.storageClassName : ''))))",
         message: "storage cannot shrink or change its class; hint: add a second pool",
-        holds: Holds::OnUpdate(|new, old| {
+        predicate: Predicate::OnUpdate(|new, old| {
             let size = |spec: &ClusterSpec, pool: &NodePool| {
                 spec.storage_of(Some(&pool.name)).0.bytes().ok()
             };
             let class = |pool: &NodePool| pool.storage.as_ref()?.storage_class_name.clone();
-            old.node_pools.iter().all(|was| {
-                let pool = new.node_pools.iter().find(|it| it.name == was.name);
+            old.node_pools.iter().all(|old_pool| {
+                let pool = new.node_pools.iter().find(|it| it.name == old_pool.name);
                 pool.is_none_or(|pool| {
-                    size(new, pool) >= size(old, was) && class(pool) == class(was)
+                    size(new, pool) >= size(old, old_pool) && class(pool) == class(old_pool)
                 })
             })
         }),
@@ -346,14 +358,14 @@ pub(super) const RULES: &[Rule<ClusterSpec>] = &[
         cel: "(has(self.storage.ephemeral) && self.storage.ephemeral) == \
               (has(oldSelf.storage.ephemeral) && oldSelf.storage.ephemeral)",
         message: "is immutable; hint: add a second Cluster and copy the topics to it",
-        holds: Holds::OnUpdate(|new, old| new.storage.ephemeral == old.storage.ephemeral),
+        predicate: Predicate::OnUpdate(|new, old| new.storage.ephemeral == old.storage.ephemeral),
     },
     Rule {
         field: ".hibernated",
         cel: "!(has(self.storage.ephemeral) && self.storage.ephemeral) || \
               !has(self.hibernated) || !self.hibernated",
         message: "would lose all data with ephemeral storage",
-        holds: Holds::Always(|new| !(new.storage.ephemeral && new.hibernated)),
+        predicate: Predicate::Always(|new| !(new.storage.ephemeral && new.hibernated)),
     },
     Rule {
         field: ".listeners",
@@ -362,7 +374,7 @@ pub(super) const RULES: &[Rule<ClusterSpec>] = &[
               it.advertisedHost.contains('{id}')))",
         message: "of type Ingress or TLSRoute need tls: true and an advertisedHost that contains \
                   {id}",
-        holds: Holds::Always(|new| {
+        predicate: Predicate::Always(|new| {
             new.listeners.iter().filter(|it| it.type_.is_routed()).all(|it| {
                 it.tls && it.advertised_host.as_ref().is_some_and(|host| host.contains("{id}"))
             })
@@ -375,7 +387,7 @@ pub(super) const RULES: &[Rule<ClusterSpec>] = &[
               (!has(it.ingressClassName) || (has(it.type) && it.type in ['Ingress'])))",
         message: "of type TLSRoute, and no others, need parentRefs; only type Ingress takes \
                   ingressClassName",
-        holds: Holds::Always(|new| {
+        predicate: Predicate::Always(|new| {
             new.listeners.iter().all(|it| {
                 it.parent_refs.is_empty() != (it.type_ == ListenerType::TlsRoute)
                     && (it.ingress_class_name.is_none() || it.type_ == ListenerType::Ingress)
@@ -391,7 +403,7 @@ pub(super) const RULES: &[Rule<ClusterSpec>] = &[
               !has(it.externalTrafficPolicy)))))",
         message: "take load balancer fields only with type LoadBalancer, and nodePort and \
                   externalTrafficPolicy also with type NodePort",
-        holds: Holds::Always(|new| {
+        predicate: Predicate::Always(|new| {
             new.listeners.iter().filter(|it| it.type_ != ListenerType::LoadBalancer).all(|it| {
                 it.load_balancer_class.is_none()
                     && it.load_balancer_source_ranges.is_empty()
@@ -406,7 +418,7 @@ pub(super) const RULES: &[Rule<ClusterSpec>] = &[
               size(it.nodeAddressTypes) == 0 || (has(it.type) && it.type in ['NodePort'] && \
               !has(it.advertisedHost)))",
         message: "take nodeAddressTypes only with type NodePort and without advertisedHost",
-        holds: Holds::Always(|new| {
+        predicate: Predicate::Always(|new| {
             new.listeners.iter().all(|it| {
                 it.node_address_types.is_empty()
                     || (it.type_ == ListenerType::NodePort && it.advertised_host.is_none())
@@ -419,7 +431,7 @@ pub(super) const RULES: &[Rule<ClusterSpec>] = &[
               (has(self.listeners) && self.listeners.exists(it, it.name == \
               self.schemaRegistry.listener))",
         message: "names a listener that is not in listeners",
-        holds: Holds::Always(|new| {
+        predicate: Predicate::Always(|new| {
             let name = new.schema_registry.as_ref().and_then(|it| it.listener.as_ref());
             name.is_none_or(|name| new.listeners.iter().any(|it| it.name == *name))
         }),
@@ -429,7 +441,7 @@ pub(super) const RULES: &[Rule<ClusterSpec>] = &[
         cel: "!has(self.schemaRegistry) || !has(self.listeners) || \
               self.listeners.all(it, it.port != 8081)",
         message: "needs port 8081, which a listener uses",
-        holds: Holds::Always(|new| {
+        predicate: Predicate::Always(|new| {
             new.schema_registry.is_none() || new.listeners.iter().all(|it| it.port != REGISTRY_PORT)
         }),
     },

@@ -21,7 +21,7 @@ mod registry;
 mod topic;
 mod user;
 
-pub use cluster::{BUCKET_SETTINGS, OWNED_SETTINGS, TAKEN_LISTENERS};
+pub use cluster::{BUCKET_SETTINGS, MANAGED_SETTINGS, RESERVED_LISTENER_NAMES};
 
 /// What is wrong with one field.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -67,7 +67,7 @@ pub struct Rule<S: 'static> {
     /// What a person reads when it does not hold.
     pub message: &'static str,
     /// The rule as Rust.
-    pub holds: Holds<S>,
+    pub predicate: Predicate<S>,
 }
 
 impl<S> Rule<S> {
@@ -78,7 +78,7 @@ impl<S> Rule<S> {
 }
 
 /// A rule as Rust.
-pub enum Holds<S: 'static> {
+pub enum Predicate<S: 'static> {
     /// It looks at the new spec only.
     Always(fn(&S) -> bool),
     /// It compares the new spec with the old one, and says nothing about a new resource. First argument:
@@ -87,21 +87,21 @@ pub enum Holds<S: 'static> {
 }
 
 /// A kind that has rules.
-pub trait Declared: CustomResourceExt + Serialize {
+pub trait HasRules: CustomResourceExt + Serialize {
     /// What a person declares.
     type Spec: 'static;
 
     /// What this person declares.
-    fn declared(&self) -> &Self::Spec;
+    fn spec(&self) -> &Self::Spec;
 
     /// The kind's rules.
     fn rules() -> &'static [Rule<Self::Spec>];
 }
 
-impl Declared for Cluster {
+impl HasRules for Cluster {
     type Spec = ClusterSpec;
 
-    fn declared(&self) -> &ClusterSpec {
+    fn spec(&self) -> &ClusterSpec {
         &self.spec
     }
 
@@ -110,10 +110,10 @@ impl Declared for Cluster {
     }
 }
 
-impl Declared for Topic {
+impl HasRules for Topic {
     type Spec = TopicSpec;
 
-    fn declared(&self) -> &TopicSpec {
+    fn spec(&self) -> &TopicSpec {
         &self.spec
     }
 
@@ -122,10 +122,10 @@ impl Declared for Topic {
     }
 }
 
-impl Declared for User {
+impl HasRules for User {
     type Spec = UserSpec;
 
-    fn declared(&self) -> &UserSpec {
+    fn spec(&self) -> &UserSpec {
         &self.spec
     }
 
@@ -134,10 +134,10 @@ impl Declared for User {
     }
 }
 
-impl Declared for crate::Schema {
+impl HasRules for crate::Schema {
     type Spec = SchemaSpec;
 
-    fn declared(&self) -> &SchemaSpec {
+    fn spec(&self) -> &SchemaSpec {
         &self.spec
     }
 
@@ -146,10 +146,10 @@ impl Declared for crate::Schema {
     }
 }
 
-impl Declared for ConsumerGroup {
+impl HasRules for ConsumerGroup {
     type Spec = ConsumerGroupSpec;
 
-    fn declared(&self) -> &ConsumerGroupSpec {
+    fn spec(&self) -> &ConsumerGroupSpec {
         &self.spec
     }
 
@@ -160,20 +160,20 @@ impl Declared for ConsumerGroup {
 
 /// What the API server would say of `new`, which replaces `old` if that is given: first the schema,
 /// then, if that holds, the rules. Empty: it is accepted.
-pub fn validate<T: Declared>(old: Option<&T>, new: &T) -> Vec<FieldError> {
+pub fn validate<T: HasRules>(old: Option<&T>, new: &T) -> Vec<FieldError> {
     let value = serde_json::to_value(new).expect("a resource is made of strings, numbers and maps");
-    let errors = schema::check(&schema::of::<T>(), &value);
-    if errors.is_empty() { broken_rules(old, new) } else { errors }
+    let errors = schema::check(&schema::for_kind::<T>(), &value);
+    if errors.is_empty() { rule_violations(old, new) } else { errors }
 }
 
 /// The rules of its kind that `new` breaks.
-pub fn broken_rules<T: Declared>(old: Option<&T>, new: &T) -> Vec<FieldError> {
+pub fn rule_violations<T: HasRules>(old: Option<&T>, new: &T) -> Vec<FieldError> {
     T::rules()
         .iter()
-        .filter(|rule| match (&rule.holds, old) {
-            (Holds::Always(holds), _) => !holds(new.declared()),
-            (Holds::OnUpdate(holds), Some(old)) => !holds(new.declared(), old.declared()),
-            (Holds::OnUpdate(_), None) => false,
+        .filter(|rule| match (&rule.predicate, old) {
+            (Predicate::Always(predicate), _) => !predicate(new.spec()),
+            (Predicate::OnUpdate(predicate), Some(old)) => !predicate(new.spec(), old.spec()),
+            (Predicate::OnUpdate(_), None) => false,
         })
         .map(|rule| {
             let (message, hint) = rule.message.split_once("; hint: ").unwrap_or((rule.message, ""));
@@ -234,17 +234,17 @@ fn strip_null(value: &mut Value) {
         Value::Object(object) => {
             if let Some(Value::Array(types)) = object.get_mut("type") {
                 types.retain(|it| it != "null");
-                if let [only] = types.as_slice() {
-                    let only = only.clone();
-                    object.insert("type".to_owned(), only);
+                if let [single] = types.as_slice() {
+                    let single = single.clone();
+                    object.insert("type".to_owned(), single);
                 }
             }
             if let Some(Value::Array(variants)) = object.get_mut("anyOf") {
                 variants.retain(|it| it.get("type").is_none_or(|it| it != "null"));
-                if let [Value::Object(only)] = variants.as_slice() {
-                    let only = only.clone();
+                if let [Value::Object(single)] = variants.as_slice() {
+                    let single = single.clone();
                     object.remove("anyOf");
-                    for (key, value) in only {
+                    for (key, value) in single {
                         object.entry(key).or_insert(value);
                     }
                 }

@@ -1,6 +1,6 @@
 //! The rules of a Schema.
 
-use super::{Holds, Rule};
+use super::{Predicate, Rule};
 use crate::SchemaSpec;
 
 pub(super) const RULES: &[Rule<SchemaSpec>] = &[
@@ -8,13 +8,13 @@ pub(super) const RULES: &[Rule<SchemaSpec>] = &[
         field: ".clusterRef",
         cel: "self.clusterRef == oldSelf.clusterRef",
         message: "is immutable; hint: add a second Schema",
-        holds: Holds::OnUpdate(|new, old| new.cluster_ref == old.cluster_ref),
+        predicate: Predicate::OnUpdate(|new, old| new.cluster_ref == old.cluster_ref),
     },
     Rule {
         field: ".subject",
         cel: "has(self.subject) == has(oldSelf.subject) && (!has(self.subject) || \
               self.subject == oldSelf.subject)",
         message: "is immutable; hint: add a second Schema",
-        holds: Holds::OnUpdate(|new, old| new.subject == old.subject),
+        predicate: Predicate::OnUpdate(|new, old| new.subject == old.subject),
     },
 ];

@@ -1,6 +1,6 @@
 //! The rules of a Topic.
 
-use super::{Holds, Rule};
+use super::{Predicate, Rule};
 use crate::TopicSpec;
 
 pub(super) const RULES: &[Rule<TopicSpec>] = &[
@@ -9,14 +9,14 @@ pub(super) const RULES: &[Rule<TopicSpec>] = &[
         cel: "self.clusterRef == oldSelf.clusterRef",
         message: "is immutable; hint: add a second Topic for the other Cluster and copy the \
                   records to it",
-        holds: Holds::OnUpdate(|new, old| new.cluster_ref == old.cluster_ref),
+        predicate: Predicate::OnUpdate(|new, old| new.cluster_ref == old.cluster_ref),
     },
     Rule {
         field: ".topicName",
         cel: "has(self.topicName) == has(oldSelf.topicName) && \
               (!has(self.topicName) || self.topicName == oldSelf.topicName)",
         message: "is immutable; hint: add a second Topic and copy the records to it",
-        holds: Holds::OnUpdate(|new, old| new.topic_name == old.topic_name),
+        predicate: Predicate::OnUpdate(|new, old| new.topic_name == old.topic_name),
     },
     Rule {
         field: ".topicName",
@@ -24,7 +24,7 @@ pub(super) const RULES: &[Rule<TopicSpec>] = &[
               '__consumer_offsets', '__schema_registry', '__share_group_state', \
               '__transaction_state'])",
         message: "may not be . or .. or the name of an internal topic",
-        holds: Holds::Always(|new| match new.topic_name.as_deref() {
+        predicate: Predicate::Always(|new| match new.topic_name.as_deref() {
             Some(name) => {
                 name != "." && name != ".." && !crate::topic::INTERNAL_TOPICS.contains(&name)
             }
@@ -37,7 +37,7 @@ pub(super) const RULES: &[Rule<TopicSpec>] = &[
               self.partitions >= oldSelf.partitions",
         message: "cannot shrink: records would be lost; hint: add a second Topic with another \
                   topic name and copy the records to it",
-        holds: Holds::OnUpdate(|new, old| match (new.partitions, old.partitions) {
+        predicate: Predicate::OnUpdate(|new, old| match (new.partitions, old.partitions) {
             (Some(new), Some(old)) => new >= old,
             (None, _) | (_, None) => true,
         }),
@@ -47,8 +47,8 @@ pub(super) const RULES: &[Rule<TopicSpec>] = &[
         cel: "!has(self.minInSyncReplicas) || !has(self.replicas) || \
               self.minInSyncReplicas <= self.replicas",
         message: "may not exceed replicas: nothing could be produced with acks=all",
-        holds: Holds::Always(|new| match (new.min_in_sync_replicas, new.replicas) {
-            (Some(least), Some(replicas)) => least <= replicas,
+        predicate: Predicate::Always(|new| match (new.min_in_sync_replicas, new.replicas) {
+            (Some(min_isr), Some(replicas)) => min_isr <= replicas,
             (None, _) | (_, None) => true,
         }),
     },
@@ -57,9 +57,9 @@ pub(super) const RULES: &[Rule<TopicSpec>] = &[
         cel: "!has(self.retention) || !has(self.retention.time) || !has(self.config) || \
               !('retention.ms' in self.config)",
         message: "is set twice: also as config[\"retention.ms\"]",
-        holds: Holds::Always(|new| {
-            let typed = new.retention.as_ref().is_some_and(|it| it.time.is_some());
-            !(typed && new.config.contains_key("retention.ms"))
+        predicate: Predicate::Always(|new| {
+            let has_field = new.retention.as_ref().is_some_and(|it| it.time.is_some());
+            !(has_field && new.config.contains_key("retention.ms"))
         }),
     },
     Rule {
@@ -67,9 +67,9 @@ pub(super) const RULES: &[Rule<TopicSpec>] = &[
         cel: "!has(self.retention) || !has(self.retention.bytes) || !has(self.config) || \
               !('retention.bytes' in self.config)",
         message: "is set twice: also as config[\"retention.bytes\"]",
-        holds: Holds::Always(|new| {
-            let typed = new.retention.as_ref().is_some_and(|it| it.bytes.is_some());
-            !(typed && new.config.contains_key("retention.bytes"))
+        predicate: Predicate::Always(|new| {
+            let has_field = new.retention.as_ref().is_some_and(|it| it.bytes.is_some());
+            !(has_field && new.config.contains_key("retention.bytes"))
         }),
     },
     Rule {
@@ -77,9 +77,9 @@ pub(super) const RULES: &[Rule<TopicSpec>] = &[
         cel: "!has(self.tiering) || !has(self.config) || \
               !('remote.storage.enable' in self.config)",
         message: "is set twice: also as config[\"remote.storage.enable\"]",
-        holds: Holds::Always(|new| {
-            let typed = new.tiering.is_some();
-            !(typed && new.config.contains_key("remote.storage.enable"))
+        predicate: Predicate::Always(|new| {
+            let has_field = new.tiering.is_some();
+            !(has_field && new.config.contains_key("remote.storage.enable"))
         }),
     },
     Rule {
@@ -87,9 +87,9 @@ pub(super) const RULES: &[Rule<TopicSpec>] = &[
         cel: "!has(self.tiering) || !has(self.tiering.localTime) || !has(self.config) || \
               !('local.retention.ms' in self.config)",
         message: "is set twice: also as config[\"local.retention.ms\"]",
-        holds: Holds::Always(|new| {
-            let typed = new.tiering.as_ref().is_some_and(|it| it.local_time.is_some());
-            !(typed && new.config.contains_key("local.retention.ms"))
+        predicate: Predicate::Always(|new| {
+            let has_field = new.tiering.as_ref().is_some_and(|it| it.local_time.is_some());
+            !(has_field && new.config.contains_key("local.retention.ms"))
         }),
     },
     Rule {
@@ -97,9 +97,9 @@ pub(super) const RULES: &[Rule<TopicSpec>] = &[
         cel: "!has(self.tiering) || !has(self.tiering.localBytes) || !has(self.config) || \
               !('local.retention.bytes' in self.config)",
         message: "is set twice: also as config[\"local.retention.bytes\"]",
-        holds: Holds::Always(|new| {
-            let typed = new.tiering.as_ref().is_some_and(|it| it.local_bytes.is_some());
-            !(typed && new.config.contains_key("local.retention.bytes"))
+        predicate: Predicate::Always(|new| {
+            let has_field = new.tiering.as_ref().is_some_and(|it| it.local_bytes.is_some());
+            !(has_field && new.config.contains_key("local.retention.bytes"))
         }),
     },
     Rule {
@@ -107,7 +107,7 @@ pub(super) const RULES: &[Rule<TopicSpec>] = &[
         cel: "!has(self.minInSyncReplicas) || !has(self.config) || \
               !('min.insync.replicas' in self.config)",
         message: "is set twice: also as config[\"min.insync.replicas\"]",
-        holds: Holds::Always(|new| {
+        predicate: Predicate::Always(|new| {
             !(new.min_in_sync_replicas.is_some() && new.config.contains_key("min.insync.replicas"))
         }),
     },
@@ -116,7 +116,7 @@ pub(super) const RULES: &[Rule<TopicSpec>] = &[
         cel: "!has(self.maxMessageBytes) || !has(self.config) || \
               !('max.message.bytes' in self.config)",
         message: "is set twice: also as config[\"max.message.bytes\"]",
-        holds: Holds::Always(|new| {
+        predicate: Predicate::Always(|new| {
             !(new.max_message_bytes.is_some() && new.config.contains_key("max.message.bytes"))
         }),
     },
@@ -124,7 +124,7 @@ pub(super) const RULES: &[Rule<TopicSpec>] = &[
         field: ".compression",
         cel: "!has(self.compression) || !has(self.config) || !('compression.type' in self.config)",
         message: "is set twice: also as config[\"compression.type\"]",
-        holds: Holds::Always(|new| {
+        predicate: Predicate::Always(|new| {
             !(new.compression.is_some() && new.config.contains_key("compression.type"))
         }),
     },
@@ -132,7 +132,7 @@ pub(super) const RULES: &[Rule<TopicSpec>] = &[
         field: ".durability",
         cel: "!has(self.durability) || !has(self.config) || !('klamm.durability' in self.config)",
         message: "is set twice: also as config[\"klamm.durability\"]",
-        holds: Holds::Always(|new| {
+        predicate: Predicate::Always(|new| {
             !(new.durability.is_some() && new.config.contains_key("klamm.durability"))
         }),
     },
@@ -141,7 +141,7 @@ pub(super) const RULES: &[Rule<TopicSpec>] = &[
         cel: "!has(self.unmanagedConfig) || !has(self.config) || \
               self.unmanagedConfig.all(key, !(key in self.config))",
         message: "lists a setting that is also in config; hint: remove it from one of them",
-        holds: Holds::Always(|new| {
+        predicate: Predicate::Always(|new| {
             !new.unmanaged_config.iter().any(|key| new.config.contains_key(key))
         }),
     },
@@ -150,7 +150,7 @@ pub(super) const RULES: &[Rule<TopicSpec>] = &[
         cel: "!has(self.validation) || !has(self.config) || \
               self.config.all(key, !key.startsWith('klamm.schema.'))",
         message: "is set twice: also as klamm.schema.* in config",
-        holds: Holds::Always(|new| {
+        predicate: Predicate::Always(|new| {
             new.validation.is_none()
                 || !new.config.keys().any(|key| key.starts_with("klamm.schema."))
         }),

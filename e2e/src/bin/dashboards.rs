@@ -14,7 +14,7 @@ use std::time::Duration;
 use anyhow::Result;
 use clap::Parser;
 use e2e::cache;
-use e2e::monitoring::{self, mishaps};
+use e2e::monitoring::{self, alert_scenarios};
 
 /// Ask a real Prometheus, which watches three brokers under load, all that dashboards and alerts ask; draw it. The
 /// first time, Prometheus is built, which takes some minutes.
@@ -31,7 +31,7 @@ struct Args {
     #[arg(long)]
     rules: bool,
     /// Instead, harm brokers in these ways, or in all, until each alert has fired; that takes 40 minutes.
-    #[arg(long, value_name = "MISHAP", num_args = 0.., value_parser = mishaps::names(), conflicts_with = "rules")]
+    #[arg(long, value_name = "MISHAP", num_args = 0.., value_parser = alert_scenarios::names(), conflicts_with = "rules")]
     alerts: Option<Vec<String>>,
 }
 
@@ -46,7 +46,7 @@ fn main() -> ExitCode {
 }
 
 fn run(args: &Args) -> Result<()> {
-    let tools = if args.alerts.is_some() { mishaps::TOOLS } else { monitoring::TOOLS };
+    let tools = if args.alerts.is_some() { alert_scenarios::TOOLS } else { monitoring::TOOLS };
     if cache::is_skipped("dashboards", tools)? {
         return Ok(());
     }
@@ -56,9 +56,9 @@ fn run(args: &Args) -> Result<()> {
         return Ok(());
     }
     if let Some(names) = &args.alerts {
-        mishaps::raise(names)?;
+        alert_scenarios::run(names)?;
         println!("each alert has fired that should, and no other");
         return Ok(());
     }
-    monitoring::of_three_brokers(Duration::from_secs(args.seconds), &args.to)
+    monitoring::check_local_cluster(Duration::from_secs(args.seconds), &args.to)
 }

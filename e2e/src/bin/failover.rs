@@ -14,12 +14,12 @@ use std::process::ExitCode;
 use anyhow::{Context, Result};
 use clap::Parser;
 use e2e::cache;
-use e2e::failover::{Against, Kind, Shown, Stage, report};
-use e2e::history::{self, Historian};
+use e2e::failover::{FaultKind, Fixture, Target, TrialResult, report};
+use e2e::history::{self, HistoryClient};
 use e2e::kafka::Kafka;
 use e2e::network::{self, Network};
 use e2e::results;
-use e2e::room::{self, Room};
+use e2e::sandbox::{self, Sandbox};
 use e2e::server::klamm_binary;
 
 /// Harm one broker of three under load, again and again, and print how long acknowledgements paused.
@@ -54,35 +54,34 @@ fn main() -> ExitCode {
 }
 
 fn run(args: &Args) -> Result<ExitCode> {
-    if args.report || room::is_inside() {
-        return trials(args, true);
+    if args.report || sandbox::is_inside() {
+        return run_trials(args, true);
     }
     if cache::is_skipped("failover", history::TOOLS)? {
         return Ok(ExitCode::SUCCESS);
     }
     // There is no way to a registry from inside.
-    Historian::build()?;
+    HistoryClient::build()?;
     if args.against != "klamm" && Kafka::find()?.is_none() {
         return Ok(ExitCode::SUCCESS);
     }
-    let Some(room) = Room::find("failover by cuts", network::TOOLS)? else {
-        return trials(args, false);
+    let Some(sandbox) = Sandbox::find("failover by cuts", network::TOOLS)? else {
+        return run_trials(args, false);
     };
     let klamm = klamm_binary()?;
     let klamm = klamm.to_str().context("the program's path is not UTF-8")?;
-    let status = room.enter(&[("KLAMM_BIN", klamm)])?;
+    let status = sandbox.enter(&[("KLAMM_BIN", klamm)])?;
     Ok(if status.success() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-fn trials(args: &Args, has_network: bool) -> Result<ExitCode> {
-    let mut trials: Vec<Shown> = results::read(args.resume.as_deref())?;
+fn run_trials(args: &Args, has_network: bool) -> Result<ExitCode> {
+    let mut trials: Vec<TrialResult> = results::read(args.resume.as_deref())?;
     if !args.report {
-        let is_wanted =
-            |against: &Against| ["all", against.name()].contains(&args.against.as_str());
+        let is_selected = |target: &Target| ["all", target.name()].contains(&args.against.as_str());
         // A room has one network, and one product after the other in it.
-        let mut network = if has_network { Some(Network::lay(&[1, 2, 3])?) } else { None };
-        for against in Against::ALL.into_iter().filter(is_wanted) {
-            network = try_all(args, against, network, &mut trials)?;
+        let mut network = if has_network { Some(Network::create(&[1, 2, 3])?) } else { None };
+        for target in Target::ALL.into_iter().filter(is_selected) {
+            network = run_product(args, target, network, &mut trials)?;
         }
     }
     print!("{}", report(&trials));
@@ -90,37 +89,37 @@ fn trials(args: &Args, has_network: bool) -> Result<ExitCode> {
 }
 
 /// Does what is left to do on one product, the kinds in turn.
-fn try_all(
+fn run_product(
     args: &Args,
-    against: Against,
+    target: Target,
     network: Option<Network>,
-    trials: &mut Vec<Shown>,
+    trials: &mut Vec<TrialResult>,
 ) -> Result<Option<Network>> {
-    let mut kinds: Vec<Kind> = Kind::ALL.to_vec();
-    kinds.retain(|kind| args.kind.as_deref().is_none_or(|wanted| wanted == kind.name()));
+    let mut kinds: Vec<FaultKind> = FaultKind::ALL.to_vec();
+    kinds.retain(|kind| args.kind.as_deref().is_none_or(|name| name == kind.name()));
     if network.is_none() {
-        kinds.retain(|kind| *kind != Kind::Cut);
+        kinds.retain(|kind| *kind != FaultKind::Isolate);
     }
-    let mut done: BTreeMap<Kind, usize> = kinds.iter().map(|kind| (*kind, 0)).collect();
-    for shown in trials.iter().filter(|shown| shown.against == against) {
-        done.entry(shown.kind).and_modify(|count| *count += 1);
+    let mut done: BTreeMap<FaultKind, usize> = kinds.iter().map(|kind| (*kind, 0)).collect();
+    for result in trials.iter().filter(|result| result.target == target) {
+        done.entry(result.kind).and_modify(|count| *count += 1);
     }
     if done.values().all(|count| *count >= args.trials) {
         return Ok(network);
     }
-    let mut stage = Stage::set(against, network)?;
+    let mut fixture = Fixture::start(target, network)?;
     for number in 0..args.trials {
         for kind in &kinds {
             if done[kind] > number {
                 continue;
             }
-            let shown = stage.trial(*kind, number)?;
-            println!("{}", serde_json::to_string(&shown)?);
+            let result = fixture.run_trial(*kind, number)?;
+            println!("{}", serde_json::to_string(&result)?);
             if let Some(file) = &args.resume {
-                results::append(file, &shown)?;
+                results::append(file, &result)?;
             }
-            trials.push(shown);
+            trials.push(result);
         }
     }
-    Ok(stage.clear())
+    Ok(fixture.into_network())
 }

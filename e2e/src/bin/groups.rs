@@ -11,14 +11,14 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use clap::Parser;
+use e2e::broker_killer::BrokerKiller;
 use e2e::cluster::Cluster;
 use e2e::event::Event;
 use e2e::kafka::Kafka;
 use e2e::library::{Library, Program, Timeouts};
-use e2e::process::{Process, until_each};
-use e2e::reaper::Reaper;
-use e2e::server::{Server, Wanted};
-use e2e::story;
+use e2e::order_scenario;
+use e2e::process::{Process, wait_until_every};
+use e2e::server::{Server, ServerOptions};
 
 const LIBRARIES: [Library; 3] = [Library::FranzGo, Library::Python, Library::Java];
 const TIMEOUTS: Timeouts = Timeouts { session_ms: 30_000, heartbeat_ms: 500 };
@@ -37,13 +37,13 @@ struct Args {
 
 fn main() -> Result<()> {
     let args = Args::parse();
-    let is_wanted =
+    let is_selected =
         |name: &str| args.scenarios.is_empty() || args.scenarios.iter().any(|it| it == name);
-    for library in LIBRARIES.into_iter().filter(|it| is_wanted(it.name())) {
-        order_story(library)?;
+    for library in LIBRARIES.into_iter().filter(|it| is_selected(it.name())) {
+        run_order_scenario(library)?;
         println!("{}: passed", library.name());
     }
-    if is_wanted("conversion") {
+    if is_selected("conversion") {
         conversion()?;
         println!("conversion: passed");
     }
@@ -51,20 +51,20 @@ fn main() -> Result<()> {
 }
 
 fn program(library: Library, protocol: &str) -> Result<Program> {
-    library.build()?.within(&["env".into(), format!("GROUP_PROTOCOL={protocol}").into()])
+    library.build()?.with_prefix(&["env".into(), format!("GROUP_PROTOCOL={protocol}").into()])
 }
 
 /// The story on three brokers that are killed in turn. It also kills a member.
-fn order_story(library: Library) -> Result<()> {
+fn run_order_scenario(library: Library) -> Result<()> {
     let program = program(library, "consumer")?;
-    let server = Server::launch(&Wanted {
-        topics: story::TOPICS,
-        groups: story::GROUPS,
+    let server = Server::launch(&ServerOptions {
+        topics: order_scenario::TOPICS,
+        groups: order_scenario::GROUPS,
         brokers: 3,
         store: None,
     })?;
-    let reaper = Reaper::begin(server.hand()?, 3, Duration::from_secs(2));
-    let failures = story::tell_at(&server, program, 3, Some(reaper))?;
+    let killer = BrokerKiller::start(server.cli()?, 3, Duration::from_secs(2));
+    let failures = order_scenario::run_on(&server, program, 3, Some(killer))?;
     ensure!(failures.is_empty(), "{}", failures.join("\n"));
     // franz-go would silently fall back to the classic protocol.
     let listed = server.klamm(&["group", "list"])?;
@@ -87,17 +87,17 @@ impl LiveGroup {
     }
 
     fn collect(&mut self) {
-        for heard in self.members.iter().flat_map(Process::take) {
-            if let Event::Record(it) = heard.event {
+        for timed in self.members.iter().flat_map(Process::take_events) {
+            if let Event::Record(it) = timed.event {
                 self.read.push((it.partition, it.offset));
             }
         }
     }
 
     /// Writes records until the group is stable with this type, then waits until all of them are read.
-    fn settle(&mut self, kind: &str) -> Result<()> {
+    fn wait_until_stable(&mut self, kind: &str) -> Result<()> {
         let mut is_stable = false;
-        let settled = until_each(
+        let result = wait_until_every(
             Duration::from_millis(500),
             "the group is stable",
             Duration::from_secs(120),
@@ -109,7 +109,7 @@ impl LiveGroup {
                     }
                     self.written += 5 * PARTITIONS as usize;
                     let listed: serde_json::Value =
-                        serde_json::from_str(&self.cluster.does("group list -o json")?)?;
+                        serde_json::from_str(&self.cluster.run_klamm("group list -o json")?)?;
                     let it = &listed[0];
                     is_stable = it["type"] == kind
                         && it["state"] == "Stable"
@@ -120,7 +120,7 @@ impl LiveGroup {
                     .then_some(()))
             },
         );
-        settled.with_context(|| self.members.iter().map(Process::notes).collect::<String>())
+        result.with_context(|| self.members.iter().map(Process::recent_output).collect::<String>())
     }
 }
 
@@ -131,13 +131,13 @@ fn conversion() -> Result<()> {
         &["group.consumer.heartbeat.interval.ms=500", "offsets.topic.num.partitions=3"],
     )?;
     cluster.create_topic(TOPIC, PARTITIONS)?;
-    cluster.settle(TOPIC)?;
+    cluster.wait_until_in_sync(TOPIC)?;
     let mut group = LiveGroup { cluster, members: Vec::new(), read: Vec::new(), written: 0 };
     // Java shares `range` with librdkafka, and `cooperative-sticky` with franz-go.
     for libraries in [[Library::Python, Library::Java], [Library::Java, Library::FranzGo]] {
         group.members =
             libraries.iter().map(|it| group.start(*it, "classic")).collect::<Result<_>>()?;
-        group.settle("classic")?;
+        group.wait_until_stable("classic")?;
         for (index, protocol, kind) in [
             (0, "consumer", "consumer"),
             (1, "consumer", "consumer"),
@@ -147,7 +147,7 @@ fn conversion() -> Result<()> {
             group.members[index].stop()?;
             group.collect();
             group.members[index] = group.start(libraries[index], protocol)?;
-            group.settle(kind)?;
+            group.wait_until_stable(kind)?;
             println!(
                 "{} uses {protocol}: a {kind} group, {} records written, {} read",
                 libraries[index].name(),
@@ -159,7 +159,7 @@ fn conversion() -> Result<()> {
         group.collect();
     }
     group.members = vec![group.start(Library::FranzGo, "consumer")?];
-    group.settle("consumer")?;
+    group.wait_until_stable("consumer")?;
     kafka_tools(&mut group)
 }
 
@@ -168,7 +168,9 @@ fn kafka_tools(group: &mut LiveGroup) -> Result<()> {
     const CONFIGS: &str = "kafka.admin.ConfigCommand";
     let (kafka, bootstrap) =
         (Kafka::find()?.context("the tools need Java and Maven")?, group.cluster.bootstrap());
-    let expect = |class, words, expected| kafka.expect_output(class, &bootstrap, words, expected);
+    let expect = |class, command_line, expected| {
+        kafka.expect_output(class, &bootstrap, command_line, expected)
+    };
     expect("org.apache.kafka.tools.GroupsCommand", "--list", "shop Consumer consumer")?;
     expect(GROUPS, "--describe --group shop --state", "uniform Stable 1")?;
     expect(GROUPS, "--describe --group shop --members --verbose", "orders:0,1,2,3,4,5")?;
@@ -181,8 +183,8 @@ fn kafka_tools(group: &mut LiveGroup) -> Result<()> {
 
     // An online reset makes the running member read everything again.
     group.read.clear();
-    group.cluster.does("group reset shop --to beginning --fence")?;
-    group.settle("consumer")?;
+    group.cluster.run_klamm("group reset shop --to beginning --fence")?;
+    group.wait_until_stable("consumer")?;
 
     group.members[0].stop()?;
     expect(

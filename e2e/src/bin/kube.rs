@@ -13,7 +13,7 @@ use std::process::ExitCode;
 
 use anyhow::{Result, ensure};
 use clap::Parser;
-use e2e::kube::{self, Scenario, Site, scenarios};
+use e2e::kube::{self, Environment, Scenario, scenarios};
 
 /// Try what Klamm promises on a real Kubernetes: the testbed of `e2e/kube`, or the one that kubectl reaches.
 #[derive(Parser)]
@@ -71,30 +71,31 @@ fn main() -> ExitCode {
 }
 
 fn run(args: &Args) -> Result<()> {
-    let wanted = wanted(args)?;
+    let selected = select_scenarios(args)?;
     if args.list {
-        for Scenario { number, name, limit, .. } in wanted {
-            println!("{number:>3}  {name}, within {} s", limit.as_secs());
+        for Scenario { number, name, time_limit, .. } in selected {
+            println!("{number:>3}  {name}, within {} s", time_limit.as_secs());
         }
         return Ok(());
     }
-    let mut site = if args.current_context { Site::of_kubeconfig() } else { Site::testbed() };
-    site.image = args.image.as_deref().map(std::path::absolute).transpose()?;
-    scenarios::prepare(&wanted)?;
-    let was_up = site.raise()?;
+    let mut env =
+        if args.current_context { Environment::from_kubeconfig() } else { Environment::testbed() };
+    env.image = args.image.as_deref().map(std::path::absolute).transpose()?;
+    scenarios::prepare(&selected)?;
+    let was_up = env.start()?;
     let (resume, evidence) = (args.resume.as_deref(), &args.evidence);
-    let result = site
+    let result = env
         .install(args.image.as_deref())
-        .and_then(|()| kube::run(&site, &wanted, resume, evidence, !(args.smoke || args.quick)));
+        .and_then(|()| kube::run(&env, &selected, resume, evidence, !(args.smoke || args.quick)));
     if !args.keep {
-        let ended = if was_up { site.uninstall() } else { site.lower() };
+        let cleanup = if was_up { env.uninstall() } else { env.stop() };
         // What failed first is the one to tell.
-        return result.and(ended);
+        return result.and(cleanup);
     }
     result
 }
 
-fn wanted(args: &Args) -> Result<Vec<&'static Scenario>> {
+fn select_scenarios(args: &Args) -> Result<Vec<&'static Scenario>> {
     if let Some((index, count)) = args.part {
         return Ok(scenarios::parts(count).swap_remove(index - 1));
     }
@@ -102,9 +103,9 @@ fn wanted(args: &Args) -> Result<Vec<&'static Scenario>> {
     let known: BTreeSet<u32> = all.iter().map(|it| it.number).collect();
     let unknown: Vec<&u32> = args.numbers.iter().filter(|it| !known.contains(it)).collect();
     ensure!(unknown.is_empty(), "no scenario {unknown:?}; hint: --list shows all");
-    let is_wanted = |it: &&Scenario| match () {
+    let is_selected = |it: &&Scenario| match () {
         () if args.smoke => it.is_smoke,
         () => args.numbers.is_empty() || args.numbers.contains(&it.number),
     };
-    Ok(all.into_iter().filter(is_wanted).collect())
+    Ok(all.into_iter().filter(is_selected).collect())
 }

@@ -16,7 +16,7 @@ use clap::Parser;
 use e2e::cache;
 use e2e::cluster::Cluster;
 use e2e::kafka::{KAFKA_VERSION, Kafka};
-use e2e::process::{Process, until_each};
+use e2e::process::{Process, wait_until_every};
 use e2e::server::klamm_binary;
 use serde_json::{Value, json};
 
@@ -42,35 +42,36 @@ fn main() -> Result<()> {
     )?;
     let (source, target) = (broker.address.to_string(), cluster.bootstrap());
     prepare_source(&kafka, &source, dir.path())?;
-    cluster.does(&format!("topic create orders -p {PARTITIONS} --replicas 3"))?;
+    cluster.run_klamm(&format!("topic create orders -p {PARTITIONS} --replicas 3"))?;
 
     let mut load = Load::start(&source)?;
-    let (mut shop, mut behind) = (member(&source, "shop")?, member(&source, "behind")?);
-    load.until("both groups read", || Ok(count(&shop) > 0 && count(&behind) > 0))?;
-    let copied = kcat(&target, "-C -u -t orders")?;
+    let (mut shop, mut lagging) = (member(&source, "shop")?, member(&source, "behind")?);
+    load.send_until("both groups read", || Ok(count(&shop) > 0 && count(&lagging) > 0))?;
+    let target_consumer = kcat(&target, "-C -u -t orders")?;
     let mut mirror = start_mirror(&kafka, &source, &target, dir.path())?;
-    load.until("records are copied", || Ok(count(&copied) > 0)).with_context(|| mirror.notes())?;
-    let started = count(&shop);
-    load.until("the first half is read", || Ok(count(&behind) > started + 10_000))?;
-    behind.stop()?;
-    load.until("the second half is read", || Ok(count(&shop) > started + 20_000))?;
+    load.send_until("records are copied", || Ok(count(&target_consumer) > 0))
+        .with_context(|| mirror.recent_output())?;
+    let initial_count = count(&shop);
+    load.send_until("the first half is read", || Ok(count(&lagging) > initial_count + 10_000))?;
+    lagging.stop()?;
+    load.send_until("the second half is read", || Ok(count(&shop) > initial_count + 20_000))?;
 
     let migrated = load.finish()?;
     wait("the group catches up", || Ok(numbers(&shop).len() as u64 == migrated))?;
     shop.stop()?;
-    wait("Klamm has every record", || Ok(numbers(&copied).into_iter().eq(0..migrated)))?;
+    wait("Klamm has every record", || Ok(numbers(&target_consumer).into_iter().eq(0..migrated)))?;
     for group in ["shop", "behind"] {
         wait("the group has offsets", || has_offsets(&cluster, group))
-            .with_context(|| mirror.notes())?;
+            .with_context(|| mirror.recent_output())?;
     }
-    mirror.ask_to_stop()?;
+    mirror.terminate()?;
     mirror.wait(TIMEOUT)?;
-    println!("{migrated} records produced to Kafka, {} copied, none lost", count(&copied));
+    println!("{migrated} records produced to Kafka, {} copied, none lost", count(&target_consumer));
 
     let mut load = Load { next: migrated, ..Load::start(&target)? };
     load.send()?;
     let total = load.finish()?;
-    for (group, before) in [("shop", shop), ("behind", behind)] {
+    for (group, before) in [("shop", shop), ("behind", lagging)] {
         let after = member(&target, group)?;
         let is_complete = || Ok(numbers(&before).union(&numbers(&after)).copied().eq(0..total));
         wait(&format!("{group} has read every record"), is_complete)?;
@@ -106,20 +107,26 @@ impl Load {
         Ok(())
     }
 
-    fn until(&mut self, what: &str, holds: impl Fn() -> Result<bool>) -> Result<()> {
-        wait(what, || self.send().and_then(|()| holds()))
+    fn send_until(
+        &mut self,
+        description: &str,
+        condition: impl Fn() -> Result<bool>,
+    ) -> Result<()> {
+        wait(description, || self.send().and_then(|()| condition()))
     }
 
     /// Waits for all acknowledgements, and returns the next number.
     fn finish(mut self) -> Result<u64> {
         self.producer.close_input();
-        ensure!(self.producer.wait(TIMEOUT)?.success(), "{}", self.producer.notes());
+        ensure!(self.producer.wait(TIMEOUT)?.success(), "{}", self.producer.recent_output());
         Ok(self.next)
     }
 }
 
-fn wait(what: &str, mut holds: impl FnMut() -> Result<bool>) -> Result<()> {
-    until_each(Duration::from_millis(250), what, TIMEOUT, || Ok(holds()?.then_some(())))
+fn wait(description: &str, mut condition: impl FnMut() -> Result<bool>) -> Result<()> {
+    wait_until_every(Duration::from_millis(250), description, TIMEOUT, || {
+        Ok(condition()?.then_some(()))
+    })
 }
 
 fn kcat(bootstrap: &str, arguments: &str) -> Result<Process<u64>> {
@@ -135,15 +142,15 @@ fn member(bootstrap: &str, group: &str) -> Result<Process<u64>> {
 }
 
 fn count(consumer: &Process<u64>) -> usize {
-    consumer.look(<[_]>::len)
+    consumer.with_events(<[_]>::len)
 }
 
 fn numbers(consumer: &Process<u64>) -> BTreeSet<u64> {
-    consumer.look(|read| read.iter().map(|it| it.event).collect())
+    consumer.with_events(|read| read.iter().map(|it| it.event).collect())
 }
 
 fn has_offsets(cluster: &Cluster, group: &str) -> Result<bool> {
-    let Ok(described) = cluster.does(&format!("group describe {group} -o json")) else {
+    let Ok(described) = cluster.run_klamm(&format!("group describe {group} -o json")) else {
         return Ok(false);
     };
     let described: Value = serde_json::from_str(&described)?;
@@ -168,7 +175,7 @@ fn prepare_source(kafka: &Kafka, source: &str, dir: &Path) -> Result<()> {
     }
     let file = dir.join("delete.json").display().to_string();
     std::fs::write(&file, json!({ "version": 1, "partitions": offsets }).to_string())?;
-    let output = kafka.tool(
+    let output = kafka.run_tool(
         "org.apache.kafka.tools.DeleteRecordsCommand",
         &["--bootstrap-server", source, "--offset-json-file", &file],
     )?;
@@ -177,7 +184,7 @@ fn prepare_source(kafka: &Kafka, source: &str, dir: &Path) -> Result<()> {
 }
 
 fn start_mirror(kafka: &Kafka, source: &str, target: &str, dir: &Path) -> Result<Process<()>> {
-    let jars = cache::folder()?.join(format!("mirror-maker-{KAFKA_VERSION}"));
+    let jars = cache::dir()?.join(format!("mirror-maker-{KAFKA_VERSION}"));
     for artifact in ["connect-mirror", "connect-mirror-client"] {
         if !jars.join(format!("{artifact}-{KAFKA_VERSION}.jar")).exists() {
             let _lock = cache::lock()?;

@@ -15,23 +15,23 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use clap::Parser;
 use e2e::cluster::Product;
-use e2e::history::{self, Historian};
+use e2e::history::{self, HistoryClient};
 use e2e::kafka::Kafka;
-use e2e::nemesis::checker::Breach;
+use e2e::nemesis::checker::Violation;
 use e2e::nemesis::faults::{self, Fault};
 use e2e::nemesis::{self, OUTAGE, Outcome, Plan, StoreFault};
-use e2e::network::{self, FORWARD, Network};
+use e2e::network::{self, FORWARD_COMMAND, Network};
 use e2e::results;
-use e2e::room::{self, Room};
 use e2e::s3::S3Server;
+use e2e::sandbox::{self, Sandbox};
 use e2e::server::klamm_binary;
 use e2e::{forwarder, volume};
 
 /// Where the brokers' disks are, told to the run inside of the room.
-const FOLDER: &str = "KLAMM_E2E_FOLDER";
+const DIR_ENV: &str = "KLAMM_E2E_FOLDER";
 
 /// Who writes nothing for longer than that has no room on its disk.
-const FULL_MS_MIN: u64 = 5000;
+const FULL_DISK_PAUSE_MS: u64 = 5000;
 
 /// Harm three brokers while clients send and read, heal them, and judge what the clients saw.
 #[derive(Parser)]
@@ -50,7 +50,7 @@ struct Args {
     #[arg(long, value_delimiter = ',')]
     faults: Vec<String>,
     /// Have old segments go to a store that fails now and then.
-    #[arg(long, conflicts_with = "control")]
+    #[arg(long, conflicts_with = "run_control")]
     bucket: bool,
     /// Instead of harming brokers, have that store away for as long, and disks that are full before it returns.
     #[arg(long, conflicts_with_all = ["bucket", "control", "faults"])]
@@ -79,19 +79,19 @@ impl Args {
         if self.outage {
             return Ok(Vec::new());
         }
-        let chosen = self.faults.iter().map(|name| Fault::named(name));
-        let chosen = chosen.collect::<Result<Vec<_>>>()?;
-        Ok(if chosen.is_empty() { faults::ALL.to_vec() } else { chosen })
+        let selected = self.faults.iter().map(|name| Fault::from_name(name));
+        let selected = selected.collect::<Result<Vec<_>>>()?;
+        Ok(if selected.is_empty() { faults::ALL.to_vec() } else { selected })
     }
 }
 
 fn main() -> ExitCode {
     let mut arguments = std::env::args().skip(1);
-    let done = match arguments.next().as_deref() {
-        Some(FORWARD) => forwarder::run(arguments).map(|()| ExitCode::SUCCESS),
+    let result = match arguments.next().as_deref() {
+        Some(FORWARD_COMMAND) => forwarder::run(arguments).map(|()| ExitCode::SUCCESS),
         _ => run(&Args::parse()),
     };
-    match done {
+    match result {
         Ok(code) => code,
         Err(error) => {
             eprintln!("error: {error:#}");
@@ -101,47 +101,47 @@ fn main() -> ExitCode {
 }
 
 fn run(args: &Args) -> Result<ExitCode> {
-    if args.report || room::is_inside() {
-        return inside(args);
+    if args.report || sandbox::is_inside() {
+        return run_in_sandbox(args);
     }
     let tools = [network::TOOLS, volume::TOOLS, history::TOOLS].concat();
-    let Some(room) = Room::find("nemesis", &tools)? else { return Ok(ExitCode::SUCCESS) };
+    let Some(sandbox) = Sandbox::find("nemesis", &tools)? else { return Ok(ExitCode::SUCCESS) };
     if args.control && Kafka::find()?.is_none() {
         return Ok(ExitCode::SUCCESS);
     }
     // There is no way to a registry from inside, and what is left when a run is killed is removed here.
-    Historian::build()?;
+    HistoryClient::build()?;
     if args.store().is_some() {
         S3Server::build()?;
     }
     let klamm = if args.control { PathBuf::new() } else { klamm_binary()? };
     let klamm = klamm.to_str().context("the program's path is not UTF-8")?;
-    let folder = tempfile::Builder::new().prefix("klamm-nemesis-").tempdir()?;
-    let disks = folder.path().to_str().context("the folder's path is not UTF-8")?;
-    let status = room.enter(&[("KLAMM_BIN", klamm), (FOLDER, disks)])?;
+    let dir = tempfile::Builder::new().prefix("klamm-nemesis-").tempdir()?;
+    let disks = dir.path().to_str().context("the folder's path is not UTF-8")?;
+    let status = sandbox.enter(&[("KLAMM_BIN", klamm), (DIR_ENV, disks)])?;
     Ok(if status.success() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-fn inside(args: &Args) -> Result<ExitCode> {
+fn run_in_sandbox(args: &Args) -> Result<ExitCode> {
     if args.control {
-        return control(args);
+        return run_control(args);
     }
     let commit = results::commit()?;
     let mut outcomes: Vec<Outcome> = results::read(args.resume.as_deref())?;
     if !args.report {
-        let chosen = args.faults()?;
+        let selected = args.faults()?;
         let done: BTreeSet<u64> = outcomes.iter().map(|outcome| outcome.seed).collect();
-        let mut network = Network::lay(&[1, 2, 3])?;
+        let mut network = Network::create(&[1, 2, 3])?;
         for seed in (args.seed..args.seed + args.runs).filter(|seed| !done.contains(seed)) {
             let plan = Plan {
                 seed,
-                length: Duration::from_secs(args.seconds),
-                is_safe: true,
-                faults: chosen.clone(),
+                duration: Duration::from_secs(args.seconds),
+                acks_all: true,
+                faults: selected.clone(),
                 store: args.store(),
             };
-            let (outcome, left) = one(&plan, Product::klamm()?, network, &commit)?;
-            network = left;
+            let (outcome, returned_network) = run_seed(&plan, Product::klamm()?, network, &commit)?;
+            network = returned_network;
             if let Some(file) = &args.resume {
                 results::append(file, &outcome)?;
             }
@@ -152,42 +152,42 @@ fn inside(args: &Args) -> Result<ExitCode> {
 }
 
 /// The judge must find what Apache Kafka loses if producers wait for the leader alone.
-fn control(args: &Args) -> Result<ExitCode> {
+fn run_control(args: &Args) -> Result<ExitCode> {
     let plan = Plan {
         seed: args.seed,
-        length: Duration::from_secs(args.seconds),
-        is_safe: false,
-        faults: vec![Fault::Severed],
+        duration: Duration::from_secs(args.seconds),
+        acks_all: false,
+        faults: vec![Fault::IsolateThenKill],
         store: None,
     };
-    let network = Network::lay(&[1, 2, 3])?;
-    let (outcome, _) = one(&plan, Product::kafka()?, network, &results::commit()?)?;
-    let lost = outcome.verdict.breaches.get(&Breach::Lost).copied().unwrap_or(0);
+    let network = Network::create(&[1, 2, 3])?;
+    let (outcome, _) = run_seed(&plan, Product::kafka()?, network, &results::commit()?)?;
+    let lost = outcome.report.violations.get(&Violation::Lost).copied().unwrap_or(0);
     ensure!(lost > 0, "Apache Kafka lost nothing: then the judge proves nothing");
-    println!("caught: {lost} of {} acknowledged records were lost", outcome.verdict.acked);
+    println!("caught: {lost} of {} acknowledged records were lost", outcome.report.acked);
     Ok(ExitCode::SUCCESS)
 }
 
-fn one(
+fn run_seed(
     plan: &Plan,
     product: Product,
     network: Network,
     commit: &str,
 ) -> Result<(Outcome, Network)> {
-    let base = std::env::var_os(FOLDER).context("the room has a folder for disks")?;
-    let folder = PathBuf::from(base).join(format!("run-{}", plan.seed));
-    std::fs::create_dir(&folder)?;
-    let (outcome, network) = nemesis::run(plan, product, network, &folder, commit)?;
-    std::fs::remove_dir_all(&folder)?;
+    let base = std::env::var_os(DIR_ENV).context("the room has a folder for disks")?;
+    let dir = PathBuf::from(base).join(format!("run-{}", plan.seed));
+    std::fs::create_dir(&dir)?;
+    let (outcome, network) = nemesis::run(plan, product, network, &dir, commit)?;
+    std::fs::remove_dir_all(&dir)?;
     println!("{}", serde_json::to_string(&outcome)?);
-    for told in &outcome.verdict.told {
-        println!("seed {}: {told}", plan.seed);
+    for message in &outcome.report.examples {
+        println!("seed {}: {message}", plan.seed);
     }
     Ok((outcome, network))
 }
 
 fn report(outcomes: &[Outcome]) -> Result<ExitCode> {
-    let sum = |of: fn(&Outcome) -> u64| outcomes.iter().map(of).sum::<u64>();
+    let sum = |field: fn(&Outcome) -> u64| outcomes.iter().map(field).sum::<u64>();
     let mut faults: BTreeMap<&str, u64> = BTreeMap::new();
     for (name, count) in outcomes.iter().flat_map(|outcome| &outcome.faults) {
         *faults.entry(name).or_default() += count;
@@ -199,14 +199,14 @@ fn report(outcomes: &[Outcome]) -> Result<ExitCode> {
     );
     println!(
         "records: {} acknowledged, {} unknown, {} refused, {} there, {} read; {} commits",
-        sum(|it| it.verdict.acked),
-        sum(|it| it.verdict.unknown),
-        sum(|it| it.verdict.refused),
-        sum(|it| it.verdict.there),
-        sum(|it| it.verdict.read),
-        sum(|it| it.verdict.commits),
+        sum(|it| it.report.acked),
+        sum(|it| it.report.unknown),
+        sum(|it| it.report.rejected),
+        sum(|it| it.report.stored),
+        sum(|it| it.report.read),
+        sum(|it| it.report.commits),
     );
-    let fewest = outcomes.iter().map(|outcome| outcome.verdict.acked).min();
+    let fewest = outcomes.iter().map(|outcome| outcome.report.acked).min();
     println!("the fewest that were acknowledged in a run: {}", fewest.unwrap_or(0));
     let converged = outcomes.iter().filter_map(|outcome| outcome.converged_ms);
     println!(
@@ -214,20 +214,20 @@ fn report(outcomes: &[Outcome]) -> Result<ExitCode> {
         converged.max().unwrap_or(0),
         outcomes.iter().map(|it| it.pause_ms).max().unwrap_or(0),
     );
-    let broken: Vec<u64> =
-        outcomes.iter().filter(|it| !it.is_fine()).map(|outcome| outcome.seed).collect();
-    ensure!(broken.is_empty(), "something is wrong with seeds {broken:?}");
+    let failed_seeds: Vec<u64> =
+        outcomes.iter().filter(|it| !it.passed()).map(|outcome| outcome.seed).collect();
+    ensure!(failed_seeds.is_empty(), "something is wrong with seeds {failed_seeds:?}");
     for outcome in outcomes {
         // A run in which nothing was sent or done would prove nothing.
-        let (acked, refused) = (outcome.verdict.acked, outcome.verdict.refused);
-        let (seed, done) = (outcome.seed, outcome.faults());
+        let (acked, rejected) = (outcome.report.acked, outcome.report.rejected);
+        let (seed, fault_count) = (outcome.seed, outcome.faults());
         ensure!(
-            acked > 0 && refused > 0 && done > 0,
-            "seed {seed}: {acked} acknowledged, {refused} refused, {done} faults"
+            acked > 0 && rejected > 0 && fault_count > 0,
+            "seed {seed}: {acked} acknowledged, {rejected} refused, {fault_count} faults"
         );
-        let is_held_up = outcome.pause_ms > FULL_MS_MIN;
+        let was_blocked = outcome.pause_ms > FULL_DISK_PAUSE_MS;
         ensure!(
-            is_held_up || !outcome.faults.contains_key(OUTAGE),
+            was_blocked || !outcome.faults.contains_key(OUTAGE),
             "seed {seed}: disks were never full"
         );
     }

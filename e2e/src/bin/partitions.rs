@@ -56,11 +56,11 @@ fn run(args: &Args) -> Result<()> {
     }
     for trial in 0..args.trials {
         if trial > 0 {
-            std::thread::sleep(partitions::REST);
+            std::thread::sleep(partitions::TRIAL_PAUSE);
         }
         let product = if is_kafka { Product::kafka()? } else { Product::klamm()? };
-        let shown = partitions::trial(product, args.count, args.controller || trial % 2 == 1)?;
-        println!("{}", serde_json::to_string(&shown)?);
+        let result = partitions::run_trial(product, args.count, args.controller || trial % 2 == 1)?;
+        println!("{}", serde_json::to_string(&result)?);
     }
     Ok(())
 }

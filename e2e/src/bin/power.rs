@@ -12,16 +12,16 @@ use std::process::ExitCode;
 
 use anyhow::{Context, Result, ensure};
 use clap::Parser;
-use e2e::history::{self, Historian};
-use e2e::nemesis::checker::Breach;
+use e2e::history::{self, HistoryClient};
+use e2e::nemesis::checker::Violation;
 use e2e::network;
 use e2e::power::{self, Loss};
 use e2e::results;
-use e2e::room::{self, Room};
+use e2e::sandbox::{self, Sandbox};
 use e2e::server::klamm_binary;
 
 /// Where the brokers' disks are, told to the run inside of the room.
-const FOLDER: &str = "KLAMM_E2E_FOLDER";
+const DIR_ENV: &str = "KLAMM_E2E_FOLDER";
 
 /// Kill all brokers at once under load, again and again; their machines may lose power with them.
 #[derive(Parser)]
@@ -50,39 +50,39 @@ fn main() -> ExitCode {
 }
 
 fn run(args: &Args) -> Result<ExitCode> {
-    if room::is_inside() {
-        return inside(args);
+    if sandbox::is_inside() {
+        return run_in_sandbox(args);
     }
-    let Some(room) = Room::find("power", &[network::TOOLS, history::TOOLS].concat())? else {
+    let Some(sandbox) = Sandbox::find("power", &[network::TOOLS, history::TOOLS].concat())? else {
         return Ok(ExitCode::SUCCESS);
     };
     // There is no way to a registry from inside, and what is left when a run is killed is removed here.
-    Historian::build()?;
+    HistoryClient::build()?;
     let klamm = klamm_binary()?;
     let klamm = klamm.to_str().context("the program's path is not UTF-8")?;
-    let folder = tempfile::Builder::new().prefix("klamm-power-").tempdir()?;
-    let disks = folder.path().to_str().context("the folder's path is not UTF-8")?;
-    let status = room.enter(&[("KLAMM_BIN", klamm), (FOLDER, disks)])?;
+    let dir = tempfile::Builder::new().prefix("klamm-power-").tempdir()?;
+    let disks = dir.path().to_str().context("the folder's path is not UTF-8")?;
+    let status = sandbox.enter(&[("KLAMM_BIN", klamm), (DIR_ENV, disks)])?;
     Ok(if status.success() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-fn inside(args: &Args) -> Result<ExitCode> {
-    let folder = PathBuf::from(std::env::var_os(FOLDER).context("the room has a folder")?);
+fn run_in_sandbox(args: &Args) -> Result<ExitCode> {
+    let dir = PathBuf::from(std::env::var_os(DIR_ENV).context("the room has a folder")?);
     let loss = Loss::ALL.into_iter().find(|loss| loss.name() == args.loss);
     let loss = loss.context("no such loss")?;
-    let outcome = power::run(loss, args.rounds, args.seed, &folder, &results::commit()?)?;
+    let outcome = power::run(loss, args.rounds, args.seed, &dir, &results::commit()?)?;
     println!("{}", serde_json::to_string(&outcome)?);
-    for told in &outcome.verdict.told {
-        println!("{told}");
+    for message in &outcome.report.examples {
+        println!("{message}");
     }
-    let (acked, breaches) = (outcome.verdict.acked, &outcome.verdict.breaches);
+    let (acked, violations) = (outcome.report.acked, &outcome.report.violations);
     ensure!(acked > 0, "nothing was acknowledged: that proves nothing");
     if loss == Loss::Unnoticed {
-        let lost = breaches.get(&Breach::Lost).copied().unwrap_or(0);
+        let lost = violations.get(&Violation::Lost).copied().unwrap_or(0);
         ensure!(lost > 0, "a loss of power that nobody notices was not caught");
         println!("caught: {lost} of {acked} acknowledged records were lost");
     } else {
-        ensure!(breaches.is_empty(), "something is wrong: {breaches:?}");
+        ensure!(violations.is_empty(), "something is wrong: {violations:?}");
         println!("{} times, {acked} acknowledged records: nothing is wrong", outcome.rounds);
     }
     Ok(ExitCode::SUCCESS)

@@ -14,77 +14,79 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use e2e::cache;
 use e2e::frames::broker::Broker;
-use e2e::frames::captured::Captured;
+use e2e::frames::captured::CapturedFrames;
 use e2e::frames::record::Recorder;
 use e2e::kafka::Kafka;
 use e2e::library::{Library, Timeouts};
 use e2e::order::Order;
-use e2e::process::until;
+use e2e::process::wait_until;
 use e2e::server::klamm_binary;
 
 const TOPIC: &str = "orders";
 const ORDERS: u64 = 12;
 const TIMEOUTS: Timeouts = Timeouts { session_ms: 6000, heartbeat_ms: 200 };
-const LIMIT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 fn main() -> Result<()> {
     let recorder = Recorder::listen()?;
     let settings = ["group.initial.rebalance.delay.ms=0", "offsets.topic.num.partitions=3"];
     let broker = Broker::start(Some(recorder.port()), &settings)?;
-    recorder.lead_to(broker.port());
-    let topic_id = broker.create(TOPIC, 3)?;
+    recorder.set_target(broker.port());
+    let topic_id = broker.create_topic(TOPIC, 3)?;
     let address = format!("127.0.0.1:{}", recorder.port());
     // kafkajs goes before franz-go: it cannot read the Snappy that franz-go writes.
     for library in Library::ALL.into_iter().rev() {
         println!("recording {}", library.name());
-        recorder.listen_to(library.name());
-        client(library, &address).with_context(|| library.name())?;
+        recorder.set_source(library.name());
+        run_client(library, &address).with_context(|| library.name())?;
     }
     println!("recording klamm");
-    recorder.listen_to("klamm");
-    klamm(&address)?;
+    recorder.set_source("klamm");
+    run_klamm(&address)?;
     println!("recording kafka-tools");
-    recorder.listen_to("kafka-tools");
-    kafka_tools(&address)?;
-    let captured = Captured { topic_id, frames: recorder.heard() };
+    recorder.set_source("kafka-tools");
+    run_kafka_tools(&address)?;
+    let captured = CapturedFrames { topic_id, frames: recorder.frames() };
     let fixture = concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures/frames.txt");
-    std::fs::write(fixture, captured.print())?;
+    std::fs::write(fixture, captured.to_text())?;
     println!("{} frames in {fixture}", captured.frames.len());
     broker.stop()
 }
 
 /// Sends orders, reads them as a group of two, and rewinds that.
-fn client(library: Library, address: &str) -> Result<()> {
+fn run_client(library: Library, address: &str) -> Result<()> {
     let program = library.build()?;
     let group = format!("{}-readers", library.name());
     let orders: Vec<Order> =
-        (0..ORDERS).map(|n| Order::placed(n, ORDERS, Order::yesterday())).collect();
+        (0..ORDERS).map(|n| Order::placed(n, ORDERS, Order::yesterday_ms())).collect();
     let mut producer = program.produce(address, TOPIC, &orders[0])?;
     for order in &orders {
         program.feed(&mut producer, order)?;
     }
     producer.close_input();
-    producer.wait(LIMIT)?;
+    producer.wait(TIMEOUT)?;
     let mut first = program.consume(address, TOPIC, &group, TIMEOUTS)?;
-    let read = until("orders are read", LIMIT, || {
-        let heard = first.look(<[_]>::len);
-        Ok((heard > 10).then_some(()))
+    let read = wait_until("orders are read", TIMEOUT, || {
+        let event_count = first.with_events(<[_]>::len);
+        Ok((event_count > 10).then_some(()))
     });
-    read.with_context(|| first.notes())?;
+    read.with_context(|| first.recent_output())?;
     let mut second = program.consume(address, TOPIC, &group, TIMEOUTS)?;
     // Both are told, and go on: heartbeats, commits, another join.
-    until("the second one is in", LIMIT, || Ok((second.look(<[_]>::len) > 0).then_some(())))?;
+    wait_until("the second one is in", TIMEOUT, || {
+        Ok((second.with_events(<[_]>::len) > 0).then_some(()))
+    })?;
     std::thread::sleep(Duration::from_secs(6));
     second.stop()?;
     first.stop()?;
     if library.cannot_rewind().is_none() {
-        let status = program.rewind(address, TOPIC, &group)?.wait(LIMIT)?;
+        let status = program.rewind(address, TOPIC, &group)?.wait(TIMEOUT)?;
         ensure!(status.success(), "the rewind ended with {status}");
     }
     Ok(())
 }
 
-fn klamm(address: &str) -> Result<()> {
+fn run_klamm(address: &str) -> Result<()> {
     let binary = klamm_binary()?;
     let lines = [
         "topic create scratch --partitions 2 --config retention.ms=100000",
@@ -109,7 +111,7 @@ fn klamm(address: &str) -> Result<()> {
     Ok(())
 }
 
-fn kafka_tools(address: &str) -> Result<()> {
+fn run_kafka_tools(address: &str) -> Result<()> {
     let tools = Kafka::find()?.context("recording needs java and mvn")?;
     let scratch = tempfile::tempdir()?;
     let offsets = scratch.path().join("offsets.json");
@@ -144,16 +146,16 @@ fn kafka_tools(address: &str) -> Result<()> {
     for (class, line) in lines {
         let arguments: Vec<&str> =
             ["--bootstrap-server", address].into_iter().chain(line.split(' ')).collect();
-        tools.tool(&format!("org.apache.kafka.tools.{class}"), &arguments)?;
+        tools.run_tool(&format!("org.apache.kafka.tools.{class}"), &arguments)?;
     }
     let alter = ["--alter", "--entity-type", "topics", "--entity-name", "orders"];
-    for more in [
+    for extra_args in [
         [alter.as_slice(), &["--add-config", "retention.ms=600000000"]].concat(),
         vec!["--describe", "--entity-type", "topics", "--entity-name", "orders", "--all"],
         vec!["--describe", "--entity-type", "brokers", "--entity-name", "1"],
     ] {
-        let arguments = [["--bootstrap-server", address].as_slice(), &more].concat();
-        tools.tool("kafka.admin.ConfigCommand", &arguments)?;
+        let arguments = [["--bootstrap-server", address].as_slice(), &extra_args].concat();
+        tools.run_tool("kafka.admin.ConfigCommand", &arguments)?;
     }
     Ok(())
 }

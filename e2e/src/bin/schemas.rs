@@ -28,9 +28,9 @@ fn main() -> Result<()> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let Args { parts, seed, seeds } = Args::parse();
     for part in parts {
-        let words = library::python(&root.join("clients/schemas"), &format!("{part}.py"))?;
-        let mut script = launch::isolated(&words[0]);
-        script.arg(&words[1]).env("no_proxy", "127.0.0.1");
+        let command_line = library::python(&root.join("clients/schemas"), &format!("{part}.py"))?;
+        let mut script = launch::isolated(&command_line[0]);
+        script.arg(&command_line[1]).env("no_proxy", "127.0.0.1");
         if part == "verdicts" {
             let tables = root.join("../crates/schemas/tests/schemas");
             let mut java = Command::new("java");

@@ -15,11 +15,11 @@ use anyhow::{Context, Result, ensure};
 use clap::Parser;
 use e2e::cache;
 use e2e::cluster::Cluster;
-use e2e::process::{Process, until};
+use e2e::process::{Process, wait_until};
 use e2e::s3::OWNER;
 use e2e::server::free_port;
 
-const LIMIT: Duration = Duration::from_secs(180);
+const TIMEOUT: Duration = Duration::from_secs(180);
 const RECORDS: u64 = 20_000;
 
 /// Tier a topic to SeaweedFS, delete the broker's disk, and restore the topic. Needs `weed` and `curl`.
@@ -29,7 +29,7 @@ struct Args;
 
 fn main() -> Result<()> {
     Args::parse();
-    let missing = cache::missing(&["weed", "curl"]);
+    let missing = cache::missing_tools(&["weed", "curl"]);
     ensure!(missing.is_empty(), "not installed: {missing:?}; weed is in conda-forge's seaweedfs");
     let (dir, port) = (tempfile::tempdir()?, free_port()?);
     let mut weed = Command::new("weed");
@@ -58,8 +58,8 @@ fn main() -> Result<()> {
     let endpoint = format!("http://127.0.0.1:{port}");
     for bucket in ["plain", "versioned"] {
         let url = format!("{endpoint}/{bucket}");
-        until("the bucket is created", LIMIT, || Ok(request(&["-XPUT", &url]).ok()))
-            .with_context(|| server.notes())?;
+        wait_until("the bucket is created", TIMEOUT, || Ok(request(&["-XPUT", &url]).ok()))
+            .with_context(|| server.recent_output())?;
         if bucket == "versioned" {
             let body =
                 "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";
@@ -92,7 +92,7 @@ fn request(arguments: &[&str]) -> Result<String> {
 }
 
 fn tier_and_restore(endpoint: &str, bucket: &str, dir: &Path) -> Result<()> {
-    let start = |more: &str| {
+    let start = |extra_setting: &str| {
         Cluster::start(
             1,
             &[
@@ -100,32 +100,35 @@ fn tier_and_restore(endpoint: &str, bucket: &str, dir: &Path) -> Result<()> {
                 &format!("klamm.tier.endpoint={endpoint}"),
                 &format!("klamm.tier.credentials.dir={}", dir.display()),
                 "klamm.remote.copy.max.lag.ms=3000",
-                more,
+                extra_setting,
             ],
         )
     };
     let (input, records) =
         (dir.join("input"), (0..RECORDS).map(|it| format!("{it:01000}\n")).collect::<String>());
     fs::write(&input, &records)?;
-    let is_whole = |cluster: &Cluster| {
-        ensure!(cluster.does("consume t -e")? == records, "the records differ");
-        cluster.does("tier verify t").map(drop)
+    let verify = |cluster: &Cluster| {
+        ensure!(cluster.run_klamm("consume t -e")? == records, "the records differ");
+        cluster.run_klamm("tier verify t").map(drop)
     };
     let cluster = start("log.retention.check.interval.ms=1000")?;
-    cluster.does("topic create t -p 1 -c remote.storage.enable=true -c local.retention.ms=1")?;
-    cluster.does(&format!("produce t -z none -f {}", input.display()))?;
-    until("only the bucket has the records, and it has the cluster's state", LIMIT, || {
+    cluster
+        .run_klamm("topic create t -p 1 -c remote.storage.enable=true -c local.retention.ms=1")?;
+    cluster.run_klamm(&format!("produce t -z none -f {}", input.display()))?;
+    wait_until("only the bucket has the records, and it has the cluster's state", TIMEOUT, || {
         std::thread::sleep(Duration::from_secs(1));
         let status: serde_json::Value =
-            serde_json::from_str(&cluster.does("tier status t -o json")?)?;
+            serde_json::from_str(&cluster.run_klamm("tier status t -o json")?)?;
         let has_state = request(&[&format!("{endpoint}/{bucket}")])?.contains("<Key>state/0");
         Ok((status["topics"]["t"]["bucket"] == RECORDS && has_state).then_some(()))
     })
-    .with_context(|| cluster.notes())?;
-    is_whole(&cluster)?;
+    .with_context(|| cluster.recent_output())?;
+    verify(&cluster)?;
     drop(cluster);
     let restored = start("klamm.tier.restore=true")?;
-    until("the topic is restored", LIMIT, || Ok(restored.does("topic describe t").ok()))
-        .with_context(|| restored.notes())?;
-    is_whole(&restored)
+    wait_until("the topic is restored", TIMEOUT, || {
+        Ok(restored.run_klamm("topic describe t").ok())
+    })
+    .with_context(|| restored.recent_output())?;
+    verify(&restored)
 }

@@ -9,20 +9,20 @@ use wire::produce::request::{PartitionProduceData, TopicProduceData};
 use wire::record::{BatchBuilder, Codec, NewRecord};
 use wire::{FindCoordinatorRequest, OffsetCommitRequest, ProduceRequest, Records, Str};
 
-use super::{ANSWER_LIMIT, Cluster, SETTLE_LIMIT, index};
-use crate::ask::ask;
+use super::{Cluster, REQUEST_TIMEOUT, SETTLE_TIMEOUT, index};
 use crate::history::now_ms;
-use crate::process::{Process, until};
+use crate::process::{Process, wait_until};
+use crate::requests::send_request;
 
 impl Cluster {
     /// Sends a record for each line, by `klamm produce` with these words: a topic, and options.
     ///
     /// # Errors
     /// When they are refused.
-    pub fn produce(&self, words: &str, lines: &str) -> Result<()> {
+    pub fn produce(&self, command_line: &str, lines: &str) -> Result<()> {
         let mut file = tempfile::NamedTempFile::new()?;
         file.write_all(lines.as_bytes())?;
-        let mut produce = self.command(&format!("produce {words}"))?;
+        let mut produce = self.command(&format!("produce {command_line}"))?;
         crate::cache::run(produce.arg("--file").arg(file.path())).map(drop)
     }
 
@@ -37,7 +37,7 @@ impl Cluster {
             batch.push(&record);
         }
         let batch = batch.finish().freeze();
-        let topic = self.described_by(1, topic)?;
+        let topic = self.describe_topic(1, topic)?;
         for partition in &topic.partitions {
             let data = PartitionProduceData {
                 index: partition.partition_index,
@@ -55,10 +55,12 @@ impl Cluster {
                 topic_data: vec![data],
                 ..Default::default()
             };
-            let leader = self.seats[index(partition.leader_id)].address;
-            let answer = ask(leader, &request, ANSWER_LIMIT)?;
-            let answers = answer.responses.iter().flat_map(|topic| &topic.partition_responses);
-            let codes: Vec<i16> = answers.map(|partition| partition.error_code).collect();
+            let leader = self.nodes[index(partition.leader_id)].address;
+            let response = send_request(leader, &request, REQUEST_TIMEOUT)?;
+            let partition_responses =
+                response.responses.iter().flat_map(|topic| &topic.partition_responses);
+            let codes: Vec<i16> =
+                partition_responses.map(|partition| partition.error_code).collect();
             ensure!(codes == [0], "partition {}: errors {codes:?}", partition.partition_index);
         }
         Ok(())
@@ -74,10 +76,11 @@ impl Cluster {
             committed_offset: *offset,
             ..Default::default()
         };
-        let known =
-            until("the topic is known", SETTLE_LIMIT, || Ok(self.described_by(1, topic).ok()));
+        let metadata = wait_until("the topic is known", SETTLE_TIMEOUT, || {
+            Ok(self.describe_topic(1, topic).ok())
+        });
         let topic = OffsetCommitRequestTopic {
-            topic_id: known?.topic_id,
+            topic_id: metadata?.topic_id,
             partitions: (0..).zip(offsets).map(partition).collect(),
             ..Default::default()
         };
@@ -88,14 +91,14 @@ impl Cluster {
         };
         let commit = OffsetCommitRequest { group_id, topics: vec![topic], ..Default::default() };
         // The first one to ask has the coordinators' topic made, which they then have to read.
-        until(&format!("{group} has committed"), SETTLE_LIMIT, || {
-            let found =
-                self.ask_any(&find)?.coordinators.pop().context("no group in the answer")?;
-            let Some(seat) = self.seats.iter().find(|seat| seat.id == found.node_id) else {
+        wait_until(&format!("{group} has committed"), SETTLE_TIMEOUT, || {
+            let coordinator =
+                self.send_to_any(&find)?.coordinators.pop().context("no group in the answer")?;
+            let Some(node) = self.nodes.iter().find(|node| node.id == coordinator.node_id) else {
                 return Ok(None);
             };
-            let answer = ask(seat.address, &commit, ANSWER_LIMIT)?;
-            let partitions = answer.topics.iter().flat_map(|topic| &topic.partitions);
+            let response = send_request(node.address, &commit, REQUEST_TIMEOUT)?;
+            let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
             Ok((partitions.filter(|it| it.error_code == 0).count() == offsets.len()).then_some(()))
         })
     }
@@ -104,12 +107,13 @@ impl Cluster {
     ///
     /// # Errors
     /// When it does not get them in time.
-    pub fn member(&self, group: &str, topic: &str) -> Result<Process> {
+    pub fn start_member(&self, group: &str, topic: &str) -> Result<Process> {
         let mut kcat = Command::new("kcat");
         kcat.args(["-b", &self.bootstrap(), "-X", "enable.auto.offset.store=false"]);
         let member = Process::start(group, kcat.args(["-G", group, topic]), |_| None)?;
-        let has_joined = || Ok(member.notes().contains("assigned:").then_some(()));
-        until("it has its partitions", SETTLE_LIMIT, has_joined).with_context(|| member.notes())?;
+        let has_joined = || Ok(member.recent_output().contains("assigned:").then_some(()));
+        wait_until("it has its partitions", SETTLE_TIMEOUT, has_joined)
+            .with_context(|| member.recent_output())?;
         Ok(member)
     }
 }

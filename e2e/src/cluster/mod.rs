@@ -26,24 +26,24 @@ use wire::{
     Request, Str,
 };
 
-use crate::ask::{ask, get};
 use crate::cache;
 use crate::launch;
-use crate::network::{CLIENTS, Network};
-use crate::process::{Process, around, until};
+use crate::network::{BROKER_PORT, Network};
+use crate::process::{Process, wait_until, wrap_command};
+use crate::requests::{get, send_request};
 use crate::server::free_port;
 
 pub use product::Product;
 
 /// How long a cluster may take until all its replicas are in sync.
-const SETTLE_LIMIT: Duration = Duration::from_secs(90);
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(90);
 /// How long one broker may take to answer one question.
-const ANSWER_LIMIT: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// The quorum's log, as DescribeQuorum names it.
-const METADATA: &str = "__cluster_metadata";
+const METADATA_TOPIC: &str = "__cluster_metadata";
 
 /// What a cluster is made of.
-pub struct Spec {
+pub struct ClusterSpec {
     /// How many brokers, all of them controllers.
     pub count: i32,
     /// Whose.
@@ -62,36 +62,36 @@ pub struct Spec {
 #[derive(Clone, Debug)]
 pub struct Machine {
     /// Where it has its data.
-    pub data: PathBuf,
+    pub data_dir: PathBuf,
     /// The file that says since when this machine is up; none is the kernel's. Klamm only.
     pub boot_id: Option<PathBuf>,
 }
 
 /// Brokers 1, 2, …, all of them controllers.
 pub struct Cluster {
-    folder: TempDir,
+    dir: TempDir,
     product: Product,
     network: Option<Network>,
     settings: Vec<String>,
     prefix: Vec<OsString>,
-    seats: Vec<Seat>,
+    nodes: Vec<Node>,
     brokers: BTreeMap<i32, Process>,
 }
 
 /// Where a broker is.
 #[derive(Clone, Debug)]
-struct Seat {
+struct Node {
     id: i32,
     address: SocketAddr,
     /// The port of its controller, where that is another.
-    control: u16,
+    controller_port: u16,
     http: SocketAddr,
     machine: Machine,
 }
 
 /// Who leads a partition and who is in sync.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Place {
+pub struct PartitionState {
     /// -1 if nobody does.
     pub leader: i32,
     /// The brokers that have it; the first should lead, if all were well.
@@ -110,25 +110,25 @@ impl Cluster {
         let settings = settings.iter().map(ToString::to_string).collect();
         let product = Product::klamm()?;
         let (network, prefix, machines) = (None, Vec::new(), None);
-        Self::launch(Spec { count, product, network, settings, prefix, machines })
+        Self::launch(ClusterSpec { count, product, network, settings, prefix, machines })
     }
 
     /// Starts brokers.
     ///
     /// # Errors
     /// When they do not form a cluster in time.
-    pub fn launch(spec: Spec) -> Result<Self> {
-        let Spec { count, product, network, settings, prefix, machines } = spec;
-        let folder = tempfile::Builder::new().prefix("klamm-e2e-").tempdir()?;
-        let seats = (1..=count).map(|id| {
-            let data = folder.path().join(format!("data-{id}"));
-            let own = Machine { data, boot_id: None };
-            let machine = machines.as_ref().map_or(own, |all| all[index(id)].clone());
-            Seat::take(id, network.as_ref(), machine)
+    pub fn launch(spec: ClusterSpec) -> Result<Self> {
+        let ClusterSpec { count, product, network, settings, prefix, machines } = spec;
+        let dir = tempfile::Builder::new().prefix("klamm-e2e-").tempdir()?;
+        let nodes = (1..=count).map(|id| {
+            let data_dir = dir.path().join(format!("data-{id}"));
+            let default_machine = Machine { data_dir, boot_id: None };
+            let machine = machines.as_ref().map_or(default_machine, |all| all[index(id)].clone());
+            Node::allocate(id, network.as_ref(), machine)
         });
-        let seats = seats.collect::<Result<Vec<_>>>()?;
+        let nodes = nodes.collect::<Result<Vec<_>>>()?;
         let brokers = BTreeMap::new();
-        let mut cluster = Self { folder, product, network, settings, prefix, seats, brokers };
+        let mut cluster = Self { dir, product, network, settings, prefix, nodes, brokers };
         for id in cluster.ids() {
             cluster.start_broker(id)?;
         }
@@ -140,7 +140,7 @@ impl Cluster {
 
     /// The brokers' ids.
     pub fn ids(&self) -> Vec<i32> {
-        self.seats.iter().map(|seat| seat.id).collect()
+        self.nodes.iter().map(|node| node.id).collect()
     }
 
     /// The network, if it is one of their own.
@@ -160,17 +160,17 @@ impl Cluster {
 
     /// `host:port` of all brokers, separated by commas.
     pub fn bootstrap(&self) -> String {
-        self.seats.iter().map(|seat| seat.address.to_string()).collect::<Vec<_>>().join(",")
+        self.nodes.iter().map(|node| node.address.to_string()).collect::<Vec<_>>().join(",")
     }
 
     /// Where each broker serves its metrics, by its id.
-    pub fn http(&self) -> Vec<(i32, SocketAddr)> {
-        self.seats.iter().map(|seat| (seat.id, seat.http)).collect()
+    pub fn http_addresses(&self) -> Vec<(i32, SocketAddr)> {
+        self.nodes.iter().map(|node| (node.id, node.http)).collect()
     }
 
     /// Where clients reach one broker.
     pub fn address(&self, id: i32) -> SocketAddr {
-        self.seats[index(id)].address
+        self.nodes[index(id)].address
     }
 
     /// Starts a broker's process.
@@ -178,15 +178,15 @@ impl Cluster {
     /// # Errors
     /// When it cannot be started.
     pub fn start_broker(&mut self, id: i32) -> Result<()> {
-        let seat = &self.seats[index(id)];
-        let own = |setting: &String| setting.replace("{id}", &id.to_string());
-        let settings: Vec<String> = self.settings.iter().map(own).collect();
-        let mut command = self.product.command(seat, &self.seats, &settings, self.folder.path())?;
+        let node = &self.nodes[index(id)];
+        let expand_id = |setting: &String| setting.replace("{id}", &id.to_string());
+        let settings: Vec<String> = self.settings.iter().map(expand_id).collect();
+        let mut command = self.product.command(node, &self.nodes, &settings, self.dir.path())?;
         if let Some(network) = &self.network {
-            command = network.within(id, &command);
+            command = network.in_namespace(id, &command);
         }
-        command = around(&self.prefix, &command);
-        command.current_dir(self.folder.path());
+        command = wrap_command(&self.prefix, &command);
+        command.current_dir(self.dir.path());
         let process = Process::start(format!("broker {id}"), &mut command, |_| None)?;
         self.brokers.insert(id, process);
         Ok(())
@@ -197,31 +197,31 @@ impl Cluster {
     /// # Errors
     /// When it does not in time.
     pub fn wait_until_ready(&mut self, id: i32) -> Result<()> {
-        let seat = self.seats[index(id)].clone();
+        let node = self.nodes[index(id)].clone();
         let has_http = self.product.has_http();
-        let what = format!("broker {id} is ready");
-        let ready = until(&what, SETTLE_LIMIT, || {
+        let description = format!("broker {id} is ready");
+        let ready = wait_until(&description, SETTLE_TIMEOUT, || {
             let broker = self.brokers.get_mut(&id).context("it was started")?;
             ensure!(broker.is_running()?, "it ended by itself");
             let is_ready = if has_http {
-                get(seat.http, "/readyz", ANSWER_LIMIT).is_ok()
+                get(node.http, "/readyz", REQUEST_TIMEOUT).is_ok()
             } else {
                 self.describe_quorum(id).is_ok()
             };
             Ok(is_ready.then_some(()))
         });
-        ready.with_context(|| self.notes())
+        ready.with_context(|| self.recent_output())
     }
 
     /// Starts a broker more, with the next id, and waits until it serves.
     ///
     /// # Errors
     /// When it does not in time.
-    pub fn join(&mut self) -> Result<i32> {
-        let id = i32::try_from(self.seats.len())? + 1;
-        let data = self.folder.path().join(format!("data-{id}"));
-        let machine = Machine { data, boot_id: None };
-        self.seats.push(Seat::take(id, self.network.as_ref(), machine)?);
+    pub fn add_broker(&mut self) -> Result<i32> {
+        let id = i32::try_from(self.nodes.len())? + 1;
+        let data_dir = self.dir.path().join(format!("data-{id}"));
+        let machine = Machine { data_dir, boot_id: None };
+        self.nodes.push(Node::allocate(id, self.network.as_ref(), machine)?);
         self.start_broker(id)?;
         self.wait_until_ready(id)?;
         Ok(id)
@@ -231,11 +231,11 @@ impl Cluster {
     ///
     /// # Errors
     /// When it does not end well.
-    pub fn leave(&mut self) -> Result<i32> {
-        let id = self.seats.last().context("there is a broker")?.id;
-        self.ask_to_stop(id)?;
-        self.wait_for_end(id)?;
-        self.seats.pop();
+    pub fn remove_broker(&mut self) -> Result<i32> {
+        let id = self.nodes.last().context("there is a broker")?.id;
+        self.terminate(id)?;
+        self.wait_for_exit(id)?;
+        self.nodes.pop();
         Ok(id)
     }
 
@@ -250,7 +250,7 @@ impl Cluster {
 
     /// Where a broker has its data.
     pub fn disk(&self, id: i32) -> &Path {
-        &self.seats[index(id)].machine.data
+        &self.nodes[index(id)].machine.data_dir
     }
 
     /// Runs `klamm` with these arguments against the cluster; gives its output.
@@ -265,18 +265,18 @@ impl Cluster {
     ///
     /// # Errors
     /// When it fails.
-    pub fn does(&self, words: &str) -> Result<String> {
-        cache::run(&mut self.command(words)?)
+    pub fn run_klamm(&self, command_line: &str) -> Result<String> {
+        cache::run(&mut self.command(command_line)?)
     }
 
     /// That command, yet to be run.
     ///
     /// # Errors
     /// When the brokers are Kafka's.
-    pub fn command(&self, words: &str) -> Result<Command> {
+    pub fn command(&self, command_line: &str) -> Result<Command> {
         let Product::Klamm(binary) = &self.product else { bail!("Kafka has no klamm") };
         let mut command = launch::isolated(binary);
-        command.args(words.split_whitespace()).env("KLAMM_BOOTSTRAP", self.bootstrap());
+        command.args(command_line.split_whitespace()).env("KLAMM_BOOTSTRAP", self.bootstrap());
         Ok(command)
     }
 
@@ -287,7 +287,7 @@ impl Cluster {
     pub fn metrics(&self) -> Result<String> {
         self.brokers
             .keys()
-            .map(|id| get(self.seats[index(*id)].http, "/metrics", ANSWER_LIMIT))
+            .map(|id| get(self.nodes[index(*id)].http, "/metrics", REQUEST_TIMEOUT))
             .collect()
     }
 
@@ -302,7 +302,7 @@ impl Cluster {
     }
 
     /// The processes that run.
-    pub fn processes(&self) -> Vec<u32> {
+    pub fn pids(&self) -> Vec<u32> {
         self.brokers.values().map(Process::id).collect()
     }
 
@@ -326,18 +326,18 @@ impl Cluster {
     ///
     /// # Errors
     /// When it does not run.
-    pub fn ask_to_stop(&mut self, id: i32) -> Result<Instant> {
-        let at = Instant::now();
-        self.brokers.get_mut(&id).context("it runs")?.ask_to_stop()?;
-        Ok(at)
+    pub fn terminate(&mut self, id: i32) -> Result<Instant> {
+        let signalled_at = Instant::now();
+        self.brokers.get_mut(&id).context("it runs")?.terminate()?;
+        Ok(signalled_at)
     }
 
     /// Halts a broker where it stands (SIGSTOP), or lets it go on (SIGCONT).
     ///
     /// # Errors
     /// When it does not run.
-    pub fn halt(&mut self, id: i32, halted: bool) -> Result<()> {
-        let signal = if halted { "STOP" } else { "CONT" };
+    pub fn set_paused(&mut self, id: i32, is_paused: bool) -> Result<()> {
+        let signal = if is_paused { "STOP" } else { "CONT" };
         self.brokers.get_mut(&id).context("it runs")?.signal(signal)
     }
 
@@ -345,20 +345,20 @@ impl Cluster {
     ///
     /// # Errors
     /// When it does not end, or not well.
-    pub fn wait_for_end(&mut self, id: i32) -> Result<()> {
+    pub fn wait_for_exit(&mut self, id: i32) -> Result<()> {
         let mut broker = self.brokers.remove(&id).context("it runs")?;
-        let status = broker.wait(SETTLE_LIMIT)?;
+        let status = broker.wait(SETTLE_TIMEOUT)?;
         ensure!(
-            self.product.is_clean(status),
+            self.product.is_clean_exit(status),
             "broker {id} ended with {status}\n{}",
-            broker.notes()
+            broker.recent_output()
         );
         Ok(())
     }
 
     /// What all brokers said last.
-    pub fn notes(&self) -> String {
-        self.brokers.values().map(Process::notes).collect()
+    pub fn recent_output(&self) -> String {
+        self.brokers.values().map(Process::recent_output).collect()
     }
 
     /// Creates a topic with three replicas, of which two must have what is acknowledged.
@@ -393,11 +393,11 @@ impl Cluster {
         };
         let request = CreateTopicsRequest { topics: vec![topic], ..Default::default() };
         // A broker that is ready may not know yet that the others are.
-        until("the topic is created", SETTLE_LIMIT, || {
-            let Ok(answer) = self.ask_any(&request) else { return Ok(None) };
-            let codes = answer.topics.iter().map(|topic| topic.error_code);
-            let fine = [ErrorCode::None, ErrorCode::TopicAlreadyExists].map(i16::from);
-            Ok(codes.clone().all(|code| fine.contains(&code)).then_some(()))
+        wait_until("the topic is created", SETTLE_TIMEOUT, || {
+            let Ok(response) = self.send_to_any(&request) else { return Ok(None) };
+            let codes = response.topics.iter().map(|topic| topic.error_code);
+            let accepted = [ErrorCode::None, ErrorCode::TopicAlreadyExists].map(i16::from);
+            Ok(codes.clone().all(|code| accepted.contains(&code)).then_some(()))
         })
     }
 
@@ -405,21 +405,21 @@ impl Cluster {
     ///
     /// # Errors
     /// When it does not tell.
-    pub fn places_by(&self, id: i32, topic: &str) -> Result<Vec<Place>> {
-        let place = |partition: MetadataResponsePartition| Place {
+    pub fn partition_states(&self, id: i32, topic: &str) -> Result<Vec<PartitionState>> {
+        let state = |partition: MetadataResponsePartition| PartitionState {
             leader: partition.leader_id,
             replicas: partition.replica_nodes,
             isr: partition.isr_nodes,
         };
-        Ok(self.described_by(id, topic)?.partitions.into_iter().map(place).collect())
+        Ok(self.describe_topic(id, topic)?.partitions.into_iter().map(state).collect())
     }
 
     /// A topic and its partitions in order, as broker `id` knows it.
-    fn described_by(&self, id: i32, topic: &str) -> Result<MetadataResponseTopic> {
+    fn describe_topic(&self, id: i32, topic: &str) -> Result<MetadataResponseTopic> {
         let topic = MetadataRequestTopic { name: Some(Str::from(topic)), ..Default::default() };
         let request = MetadataRequest { topics: Some(vec![topic]), ..Default::default() };
-        let mut answer = ask(self.seats[index(id)].address, &request, ANSWER_LIMIT)?;
-        let mut topic = answer.topics.pop().context("no topic in the answer")?;
+        let mut response = send_request(self.nodes[index(id)].address, &request, REQUEST_TIMEOUT)?;
+        let mut topic = response.topics.pop().context("no topic in the answer")?;
         ensure!(topic.error_code == 0, "error {}", topic.error_code);
         topic.partitions.sort_by_key(|partition| partition.partition_index);
         Ok(topic)
@@ -429,31 +429,33 @@ impl Cluster {
     ///
     /// # Errors
     /// When that does not come about.
-    pub fn settle(&self, topic: &str) -> Result<Vec<Place>> {
-        self.agree("all replicas are in sync", topic, |place| {
-            place.leader >= 0 && place.isr.len() == place.replicas.len()
+    pub fn wait_until_in_sync(&self, topic: &str) -> Result<Vec<PartitionState>> {
+        self.wait_for_partitions("all replicas are in sync", topic, |state| {
+            state.leader >= 0 && state.isr.len() == state.replicas.len()
         })
     }
 
     /// Waits until all brokers know every partition to be as it should.
-    fn agree(
+    fn wait_for_partitions(
         &self,
-        what: &str,
+        description: &str,
         topic: &str,
-        is_fine: impl Fn(&Place) -> bool,
-    ) -> Result<Vec<Place>> {
-        let known = || self.ids().into_iter().map(|id| self.places_by(id, topic));
-        let agreed = until(what, SETTLE_LIMIT, || {
-            let Ok(mut known) = known().collect::<Result<Vec<_>>>() else { return Ok(None) };
-            let places = known.pop().context("there is a broker")?;
-            let same = known.iter().all(|other| {
-                other.len() == places.len()
-                    && other.iter().zip(&places).all(|(one, two)| one.leader == two.leader)
+        predicate: impl Fn(&PartitionState) -> bool,
+    ) -> Result<Vec<PartitionState>> {
+        let views = || self.ids().into_iter().map(|id| self.partition_states(id, topic));
+        let result = wait_until(description, SETTLE_TIMEOUT, || {
+            let Ok(mut views) = views().collect::<Result<Vec<_>>>() else { return Ok(None) };
+            let states = views.pop().context("there is a broker")?;
+            let same_leaders = views.iter().all(|other| {
+                other.len() == states.len()
+                    && other.iter().zip(&states).all(|(a, b)| a.leader == b.leader)
             });
-            let fine = known.iter().flatten().chain(&places).all(&is_fine);
-            Ok((same && fine && !places.is_empty()).then_some(places))
+            let all_match = views.iter().flatten().chain(&states).all(&predicate);
+            Ok((same_leaders && all_match && !states.is_empty()).then_some(states))
         });
-        agreed.with_context(|| format!("{:#?}\n{}", known().collect::<Vec<_>>(), self.notes()))
+        result.with_context(|| {
+            format!("{:#?}\n{}", views().collect::<Vec<_>>(), self.recent_output())
+        })
     }
 
     /// Has every partition led by its preferred replica again. Gives those that moved.
@@ -461,15 +463,18 @@ impl Cluster {
     /// # Errors
     /// When that does not come about.
     pub fn elect_preferred(&self, topic: &str) -> Result<Vec<i32>> {
-        let before = self.settle(topic)?;
-        let elsewhere = |place: &Place| place.replicas.first() != Some(&place.leader);
-        let moved = (0..).zip(&before).filter(|(_, place)| elsewhere(place));
+        let before = self.wait_until_in_sync(topic)?;
+        let is_not_preferred =
+            |state: &PartitionState| state.replicas.first() != Some(&state.leader);
+        let moved = (0..).zip(&before).filter(|(_, state)| is_not_preferred(state));
         let moved: Vec<i32> = moved.map(|(partition, _)| partition).collect();
         if !moved.is_empty() {
             let request = ElectLeadersRequest { topic_partitions: None, ..Default::default() };
-            self.ask_any(&request)?;
+            self.send_to_any(&request)?;
         }
-        self.agree("preferred replicas lead", topic, |place| !elsewhere(place))?;
+        self.wait_for_partitions("preferred replicas lead", topic, |state| {
+            !is_not_preferred(state)
+        })?;
         Ok(moved)
     }
 
@@ -478,47 +483,50 @@ impl Cluster {
     /// # Errors
     /// When nobody tells within some time.
     pub fn controller(&self) -> Result<i32> {
-        let told = until("somebody knows the controller", SETTLE_LIMIT, || {
-            let told = self.ids().into_iter().filter_map(|id| self.describe_quorum(id).ok());
-            Ok(told.map(|quorum| quorum.leader_id).find(|leader| *leader > 0))
+        let result = wait_until("somebody knows the controller", SETTLE_TIMEOUT, || {
+            let result = self.ids().into_iter().filter_map(|id| self.describe_quorum(id).ok());
+            Ok(result.map(|quorum| quorum.leader_id).find(|leader| *leader > 0))
         });
-        told.with_context(|| self.notes())
+        result.with_context(|| self.recent_output())
     }
 
     fn describe_quorum(&self, id: i32) -> Result<Quorum> {
         let partitions = vec![quorum::PartitionData::default()];
-        let topic =
-            quorum::TopicData { topic_name: Str::from(METADATA), partitions, ..Default::default() };
+        let topic = quorum::TopicData {
+            topic_name: Str::from(METADATA_TOPIC),
+            partitions,
+            ..Default::default()
+        };
         let request = DescribeQuorumRequest { topics: vec![topic], ..Default::default() };
-        let mut answer = ask(self.seats[index(id)].address, &request, ANSWER_LIMIT)?;
-        let partition = answer.topics.pop().and_then(|mut topic| topic.partitions.pop());
-        let partition = partition.with_context(|| format!("error {}", answer.error_code))?;
+        let mut response = send_request(self.nodes[index(id)].address, &request, REQUEST_TIMEOUT)?;
+        let partition = response.topics.pop().and_then(|mut topic| topic.partitions.pop());
+        let partition = partition.with_context(|| format!("error {}", response.error_code))?;
         ensure!(partition.error_code == 0, "error {}", partition.error_code);
         Ok(partition)
     }
 
     /// Asks brokers one after the other until one answers.
-    fn ask_any<R: Request>(&self, request: &R) -> Result<R::Response> {
-        let mut last = None;
-        for seat in &self.seats {
-            match ask(seat.address, request, SETTLE_LIMIT) {
-                Ok(answer) => return Ok(answer),
-                Err(error) => last = Some(error),
+    fn send_to_any<R: Request>(&self, request: &R) -> Result<R::Response> {
+        let mut last_error = None;
+        for node in &self.nodes {
+            match send_request(node.address, request, SETTLE_TIMEOUT) {
+                Ok(response) => return Ok(response),
+                Err(error) => last_error = Some(error),
             }
         }
-        Err(last.context("there is no broker")?)
+        Err(last_error.context("there is no broker")?)
     }
 }
 
-impl Seat {
-    fn take(id: i32, network: Option<&Network>, machine: Machine) -> Result<Self> {
+impl Node {
+    fn allocate(id: i32, network: Option<&Network>, machine: Machine) -> Result<Self> {
         let host = network.map_or(IpAddr::V4(Ipv4Addr::LOCALHOST), |network| network.address(id));
-        let [client, control, http] = match network {
-            Some(_) => [CLIENTS, 9093, 9644],
+        let [client, controller_port, http] = match network {
+            Some(_) => [BROKER_PORT, 9093, 9644],
             None => [free_port()?, free_port()?, free_port()?],
         };
-        let at = |port| SocketAddr::new(host, port);
-        Ok(Self { id, address: at(client), control, http: at(http), machine })
+        let with_port = |port| SocketAddr::new(host, port);
+        Ok(Self { id, address: with_port(client), controller_port, http: with_port(http), machine })
     }
 }
 

@@ -7,24 +7,24 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use serde::Serialize;
 
-use super::{Cluster, Product, Spec};
-use crate::history::{Historian, Said};
-use crate::process::{Process, memory, until};
+use super::{Cluster, ClusterSpec, Product};
+use crate::history::{HistoryClient, HistoryEvent};
+use crate::process::{Process, memory_bytes, wait_until};
 use crate::results;
 
 /// How many partitions one topic has: Kafka's controller refuses ten thousand in one request.
-const PER_TOPIC: usize = 1000;
+const PARTITIONS_PER_TOPIC: usize = 1000;
 /// How long anything may take.
-const LIMIT: Duration = Duration::from_secs(180);
+const TIMEOUT: Duration = Duration::from_secs(180);
 /// Pause between trials. For minutes ext4 gives out no inode that was just deleted, and walks past each: the next
 /// trial's files take many times as long. A fresh file system for each (`TMPDIR`) has nothing of it.
-pub const REST: Duration = Duration::from_secs(45);
+pub const TRIAL_PAUSE: Duration = Duration::from_secs(45);
 /// How long the brokers are left alone before one is killed.
-const CALM: Duration = Duration::from_secs(5);
+const SETTLE_TIME: Duration = Duration::from_secs(5);
 
 /// What one trial showed.
 #[derive(Clone, Debug, Serialize)]
-pub struct Shown {
+pub struct TrialResult {
     /// What was tried.
     pub commit: String,
     /// Partitions, each with three replicas.
@@ -34,7 +34,8 @@ pub struct Shown {
     /// From the first request to create a topic until each partition had acknowledged a record, in seconds.
     pub usable_s: f64,
     /// Then one record more to each partition, in seconds.
-    pub again_s: f64,
+    #[serde(rename = "again_s")]
+    pub second_round_s: f64,
     /// How many the killed broker led.
     pub led: usize,
     /// Whether it was the active controller.
@@ -54,10 +55,10 @@ pub struct Shown {
 }
 
 /// Three brokers, topics, and a client that sends to each partition.
-struct Stage {
+struct Fixture {
     cluster: Cluster,
     topics: Vec<String>,
-    producer: Process<Said>,
+    producer: Process<HistoryEvent>,
     /// How many records each partition was sent.
     rounds: u64,
 }
@@ -66,38 +67,44 @@ struct Stage {
 ///
 /// # Errors
 /// When something takes too long, or the client gives up on a record.
-pub fn trial(product: Product, partitions: usize, kills_controller: bool) -> Result<Shown> {
+pub fn run_trial(
+    product: Product,
+    partitions: usize,
+    kills_controller: bool,
+) -> Result<TrialResult> {
     let (network, settings, prefix, machines) = (None, Vec::new(), Vec::new(), None);
-    let cluster = Cluster::launch(Spec { count: 3, product, network, settings, prefix, machines })?;
-    let topics: Vec<String> =
-        (0..partitions.div_ceil(PER_TOPIC)).map(|number| format!("orders-{number}")).collect();
-    let each = i32::try_from(PER_TOPIC)?;
-    let historian = Historian::new(cluster.bootstrap(), &topics.join(","), each)?;
-    let begun = Instant::now();
+    let cluster =
+        Cluster::launch(ClusterSpec { count: 3, product, network, settings, prefix, machines })?;
+    let topics: Vec<String> = (0..partitions.div_ceil(PARTITIONS_PER_TOPIC))
+        .map(|number| format!("orders-{number}"))
+        .collect();
+    let per_topic = i32::try_from(PARTITIONS_PER_TOPIC)?;
+    let history_client = HistoryClient::new(cluster.bootstrap(), &topics.join(","), per_topic)?;
+    let started_at = Instant::now();
     for topic in &topics {
-        cluster.create_topic(topic, each)?;
+        cluster.create_topic(topic, per_topic)?;
     }
-    let created = begun.elapsed();
-    let producer = historian.send_to_each()?;
-    let mut stage = Stage { cluster, topics, producer, rounds: 0 };
-    stage.send_to_each()?;
-    let usable = begun.elapsed();
-    let begun = Instant::now();
-    stage.send_to_each()?;
-    let again = begun.elapsed();
-    let shown = stage.kill_and_start(kills_controller);
-    let (led, times) = shown.with_context(|| stage.cluster.notes())?;
+    let created = started_at.elapsed();
+    let producer = history_client.start_round_producer()?;
+    let mut fixture = Fixture { cluster, topics, producer, rounds: 0 };
+    fixture.send_to_each()?;
+    let usable = started_at.elapsed();
+    let started_at = Instant::now();
+    fixture.send_to_each()?;
+    let second_round = started_at.elapsed();
+    let result = fixture.kill_and_start(kills_controller);
+    let (led, times) = result.with_context(|| fixture.cluster.recent_output())?;
     let [moved_s, acknowledged_s, ready_s, in_sync_s] = times.map(|time| time.as_secs_f64());
-    let mib = |line: &str| -> Result<Vec<u64>> {
-        let all = stage.cluster.processes().into_iter();
-        all.map(|id| Ok(memory(id, line)? >> 20)).collect()
+    let mib = |field: &str| -> Result<Vec<u64>> {
+        let pids = fixture.cluster.pids().into_iter();
+        pids.map(|id| Ok(memory_bytes(id, field)? >> 20)).collect()
     };
-    Ok(Shown {
+    Ok(TrialResult {
         commit: results::commit()?,
-        partitions: stage.count(),
+        partitions: fixture.partition_count(),
         created_s: created.as_secs_f64(),
         usable_s: usable.as_secs_f64(),
-        again_s: again.as_secs_f64(),
+        second_round_s: second_round.as_secs_f64(),
         led,
         was_controller: kills_controller,
         moved_s,
@@ -109,9 +116,9 @@ pub fn trial(product: Product, partitions: usize, kills_controller: bool) -> Res
     })
 }
 
-impl Stage {
-    fn count(&self) -> usize {
-        self.topics.len() * PER_TOPIC
+impl Fixture {
+    fn partition_count(&self) -> usize {
+        self.topics.len() * PARTITIONS_PER_TOPIC
     }
 
     /// Sends a record to each partition, and waits until all are acknowledged.
@@ -128,47 +135,50 @@ impl Stage {
     fn end_round(&mut self) -> Result<()> {
         let round = self.rounds - 1;
         let mut acked = BTreeSet::new();
-        let all = until("every partition has acknowledged", LIMIT, || {
-            for heard in self.producer.take() {
-                match heard.event {
-                    Said::Acked { partition, number, .. } if number == round => {
+        let result = wait_until("every partition has acknowledged", TIMEOUT, || {
+            for timed in self.producer.take_events() {
+                match timed.event {
+                    HistoryEvent::Acked { partition, number, .. } if number == round => {
                         acked.insert(partition);
                     }
-                    Said::Failed { partition, error, .. } => {
+                    HistoryEvent::Failed { partition, error, .. } => {
                         anyhow::bail!("partition {partition}: {error}")
                     }
                     _ => {}
                 }
             }
-            Ok((acked.len() == self.count()).then_some(()))
+            Ok((acked.len() == self.partition_count()).then_some(()))
         });
-        all.with_context(|| format!("{}{}", self.producer.notes(), self.cluster.notes()))
+        result.with_context(|| {
+            format!("{}{}", self.producer.recent_output(), self.cluster.recent_output())
+        })
     }
 
     /// Kills a broker and starts it again: how many partitions it led, and the four times.
     fn kill_and_start(&mut self, kills_controller: bool) -> Result<(usize, [Duration; 4])> {
         for topic in &self.topics {
-            self.cluster.settle(topic)?;
+            self.cluster.wait_until_in_sync(topic)?;
         }
-        std::thread::sleep(CALM);
+        std::thread::sleep(SETTLE_TIME);
         let controller = self.cluster.controller()?;
         let ids = self.cluster.ids().into_iter();
-        let (mut actives, mut others): (Vec<i32>, Vec<i32>) = ids.partition(|id| *id == controller);
-        let killed = if kills_controller { &mut actives } else { &mut others };
+        let (mut controllers, mut others): (Vec<i32>, Vec<i32>) =
+            ids.partition(|id| *id == controller);
+        let killed = if kills_controller { &mut controllers } else { &mut others };
         let victim = killed.pop().context("there is such a broker")?;
-        let witness = actives.into_iter().chain(others).next().context("another is left")?;
-        let places = |topic: &String| self.cluster.places_by(witness, topic);
-        let before = self.topics.iter().map(places).collect::<Result<Vec<_>>>()?;
-        let led = before.iter().flatten().filter(|place| place.leader == victim).count();
+        let survivor = controllers.into_iter().chain(others).next().context("another is left")?;
+        let states = |topic: &String| self.cluster.partition_states(survivor, topic);
+        let before = self.topics.iter().map(states).collect::<Result<Vec<_>>>()?;
+        let led = before.iter().flatten().filter(|state| state.leader == victim).count();
         ensure!(led > 0, "broker {victim} leads nothing");
 
         let killed = self.cluster.kill(victim)?;
         self.begin_round()?;
         for topic in &self.topics {
-            until("others lead", LIMIT, || {
-                let places = self.cluster.places_by(witness, topic)?;
+            wait_until("others lead", TIMEOUT, || {
+                let states = self.cluster.partition_states(survivor, topic)?;
                 let is_led = |id: i32| id >= 0 && id != victim;
-                Ok(places.iter().all(|place| is_led(place.leader)).then_some(()))
+                Ok(states.iter().all(|state| is_led(state.leader)).then_some(()))
             })?;
         }
         let moved = killed.elapsed();
@@ -180,7 +190,7 @@ impl Stage {
         self.cluster.wait_until_ready(victim)?;
         let ready = started.elapsed();
         for topic in &self.topics {
-            self.cluster.settle(topic)?;
+            self.cluster.wait_until_in_sync(topic)?;
         }
         let in_sync = started.elapsed();
         self.send_to_each()?;

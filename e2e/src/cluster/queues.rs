@@ -13,13 +13,13 @@ impl Cluster {
     ///
     /// # Errors
     /// If the brokers reject a setting.
-    pub fn configure_queue(&self, group: &str, more: &[(&str, &str)]) -> Result<()> {
+    pub fn configure_queue(&self, group: &str, extra_configs: &[(&str, &str)]) -> Result<()> {
         let topic = format!("dlq.{group}");
         let common = [
             ("share.auto.offset.reset", "earliest"),
             ("errors.deadletterqueue.topic.name", &*topic),
         ];
-        let configs = common.iter().chain(more).map(|&(name, value)| AlterableConfig {
+        let configs = common.iter().chain(extra_configs).map(|&(name, value)| AlterableConfig {
             name: name.into(),
             value: Some(value.into()),
             ..Default::default()
@@ -31,7 +31,7 @@ impl Cluster {
             ..Default::default()
         }];
         let response =
-            self.ask_any(&IncrementalAlterConfigsRequest { resources, ..Default::default() })?;
+            self.send_to_any(&IncrementalAlterConfigsRequest { resources, ..Default::default() })?;
         let result = response.responses.first().context("the response is empty")?;
         ensure!(result.error_code == 0, "{:?}", result.error_message);
         Ok(())

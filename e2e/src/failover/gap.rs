@@ -2,25 +2,25 @@
 
 use std::collections::BTreeMap;
 
-use crate::history::Said;
-use crate::process::Heard;
+use crate::history::HistoryEvent;
+use crate::process::TimedEvent;
 
 /// When each partition acknowledged, in microseconds since 1970.
 #[derive(Default)]
-pub struct Pulse {
+pub struct AckTimeline {
     acked: BTreeMap<i32, Vec<i64>>,
     failed: Vec<String>,
 }
 
-impl Pulse {
+impl AckTimeline {
     /// Adds what a producer said.
-    pub fn hear(&mut self, said: impl IntoIterator<Item = Heard<Said>>) {
-        for heard in said {
-            match heard.event {
-                Said::Acked { at, partition, .. } => {
+    pub fn record(&mut self, events: impl IntoIterator<Item = TimedEvent<HistoryEvent>>) {
+        for timed in events {
+            match timed.event {
+                HistoryEvent::Acked { at, partition, .. } => {
                     self.acked.entry(partition).or_default().push(at);
                 }
-                Said::Failed { partition, number, error } => {
+                HistoryEvent::Failed { partition, number, error } => {
                     self.failed.push(format!("record {number} of partition {partition}: {error}"));
                 }
                 _ => {}
@@ -34,22 +34,22 @@ impl Pulse {
     }
 
     /// When the last of `partitions` acknowledged for the last time; `None` until all of them have.
-    pub fn last(&self, partitions: &[i32]) -> Option<i64> {
+    pub fn last_ack(&self, partitions: &[i32]) -> Option<i64> {
         partitions.iter().map(|id| self.acked.get(id)?.last().copied()).min().flatten()
     }
 
     /// The longest pause of one of `partitions` that ended in this time, and whose.
-    pub fn longest(&self, partitions: &[i32], from: i64, to: i64) -> Option<(i64, i32)> {
-        let of = |id: &i32| {
+    pub fn longest_gap(&self, partitions: &[i32], from: i64, to: i64) -> Option<(i64, i32)> {
+        let longest_of = |id: &i32| {
             let acked = self.acked.get(id)?;
-            let pauses = acked.windows(2).filter(|pair| pair[1] > from && pair[1] <= to);
-            Some((pauses.map(|pair| pair[1] - pair[0]).max()?, *id))
+            let gaps = acked.windows(2).filter(|pair| pair[1] > from && pair[1] <= to);
+            Some((gaps.map(|pair| pair[1] - pair[0]).max()?, *id))
         };
-        partitions.iter().filter_map(of).max()
+        partitions.iter().filter_map(longest_of).max()
     }
 
     /// Forgets what was acknowledged, but for the last of each partition.
-    pub fn forget(&mut self) {
+    pub fn trim(&mut self) {
         for acked in self.acked.values_mut() {
             acked.drain(..acked.len().saturating_sub(1));
         }
@@ -62,39 +62,51 @@ mod tests {
 
     use super::*;
 
-    fn pulse(acked: &[(i32, i64)]) -> Pulse {
-        let mut pulse = Pulse::default();
-        pulse.hear(acked.iter().map(|(partition, at)| Heard {
+    fn timeline(acked: &[(i32, i64)]) -> AckTimeline {
+        let mut timeline = AckTimeline::default();
+        timeline.record(acked.iter().map(|(partition, at)| TimedEvent {
             at: Instant::now(),
-            event: Said::Acked { at: *at, partition: *partition, number: 0, offset: 0, waited: 0 },
+            event: HistoryEvent::Acked {
+                at: *at,
+                partition: *partition,
+                number: 0,
+                offset: 0,
+                latency_us: 0,
+            },
         }));
-        pulse
+        timeline
     }
 
     #[test]
-    fn a_gap_is_from_the_last_before_to_the_first_after() {
-        let pulse = pulse(&[(0, 10), (0, 90), (0, 400), (0, 410), (1, 95), (1, 120), (2, 5)]);
-        assert_eq!(pulse.longest(&[0, 1], 100, 500), Some((310, 0)));
-        assert_eq!(pulse.longest(&[1], 100, 500), Some((25, 1)));
-        assert_eq!(pulse.longest(&[0], 10, 100), Some((80, 0)));
+    fn gap_spans_consecutive_acknowledgements() {
+        let timeline = timeline(&[(0, 10), (0, 90), (0, 400), (0, 410), (1, 95), (1, 120), (2, 5)]);
+        assert_eq!(timeline.longest_gap(&[0, 1], 100, 500), Some((310, 0)));
+        assert_eq!(timeline.longest_gap(&[1], 100, 500), Some((25, 1)));
+        assert_eq!(timeline.longest_gap(&[0], 10, 100), Some((80, 0)));
     }
 
     #[test]
-    fn all_must_have_acknowledged() {
-        let pulse = pulse(&[(0, 10), (0, 90), (1, 40)]);
-        assert_eq!(pulse.last(&[0, 1]), Some(40));
-        assert_eq!(pulse.last(&[0, 1, 2]), None);
-        assert_eq!(pulse.longest(&[2], 0, 100), None);
+    fn last_ack_requires_every_partition() {
+        let timeline = timeline(&[(0, 10), (0, 90), (1, 40)]);
+        assert_eq!(timeline.last_ack(&[0, 1]), Some(40));
+        assert_eq!(timeline.last_ack(&[0, 1, 2]), None);
+        assert_eq!(timeline.longest_gap(&[2], 0, 100), None);
     }
 
     #[test]
-    fn what_was_last_is_not_forgotten() {
-        let mut pulse = pulse(&[(0, 10), (0, 90)]);
-        pulse.forget();
-        pulse.hear([Heard {
+    fn trim_keeps_the_latest_acknowledgement() {
+        let mut timeline = timeline(&[(0, 10), (0, 90)]);
+        timeline.trim();
+        timeline.record([TimedEvent {
             at: Instant::now(),
-            event: Said::Acked { at: 100, partition: 0, number: 1, offset: 1, waited: 0 },
+            event: HistoryEvent::Acked {
+                at: 100,
+                partition: 0,
+                number: 1,
+                offset: 1,
+                latency_us: 0,
+            },
         }]);
-        assert_eq!(pulse.longest(&[0], 95, 200), Some((10, 0)));
+        assert_eq!(timeline.longest_gap(&[0], 95, 200), Some((10, 0)));
     }
 }

@@ -3,56 +3,57 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-use super::{Against, Kind, Shown};
+use super::{FaultKind, Target, TrialResult};
 
 /// The figures as a table.
-pub fn report(trials: &[Shown]) -> String {
-    let mut rows: BTreeMap<(&str, Against), Vec<f64>> = BTreeMap::new();
-    let mut controllers: BTreeMap<(&str, Against), usize> = BTreeMap::new();
-    for shown in trials {
-        let row = (name(shown.kind), shown.against);
-        rows.entry(row).or_default().push(shown.gap_ms);
-        *controllers.entry(row).or_default() += usize::from(shown.was_controller);
-        rows.entry(("it comes back", shown.against)).or_default().push(shown.return_gap_ms);
-        if let Some(gap) = shown.elect_gap_ms {
-            rows.entry(("ElectLeaders", shown.against)).or_default().push(gap);
+pub fn report(trials: &[TrialResult]) -> String {
+    let mut rows: BTreeMap<(&str, Target), Vec<f64>> = BTreeMap::new();
+    let mut controllers: BTreeMap<(&str, Target), usize> = BTreeMap::new();
+    for trial in trials {
+        let row = (label(trial.kind), trial.target);
+        rows.entry(row).or_default().push(trial.gap_ms);
+        *controllers.entry(row).or_default() += usize::from(trial.was_controller);
+        rows.entry(("it comes back", trial.target)).or_default().push(trial.return_gap_ms);
+        if let Some(gap) = trial.elect_gap_ms {
+            rows.entry(("ElectLeaders", trial.target)).or_default().push(gap);
         }
     }
     let mut text =
         "| gap, ms | brokers | trials | of them the controller | p50 | p95 | p99 | worst |\n\
                     | --- | --- | --- | --- | --- | --- | --- | --- |\n"
             .to_owned();
-    for ((what, against), gaps) in &mut rows {
+    for ((event, target), gaps) in &mut rows {
         gaps.sort_by(f64::total_cmp);
         let controller =
-            controllers.get(&(*what, *against)).map_or_else(|| "".to_owned(), ToString::to_string);
-        let [p50, p95, p99, worst] = [0.5, 0.95, 0.99, 1.0].map(|share| percentile(gaps, share));
+            controllers.get(&(*event, *target)).map_or_else(|| "".to_owned(), ToString::to_string);
+        let [p50, p95, p99, worst] =
+            [0.5, 0.95, 0.99, 1.0].map(|quantile| percentile(gaps, quantile));
         let _ = writeln!(
             text,
-            "| {what} | {} | {} | {controller} | {p50:.0} | {p95:.0} | {p99:.0} | {worst:.0} |",
-            against.name(),
+            "| {event} | {} | {} | {controller} | {p50:.0} | {p95:.0} | {p99:.0} | {worst:.0} |",
+            target.name(),
             gaps.len(),
         );
     }
-    for ((what, against), gaps) in &rows {
+    for ((event, target), gaps) in &rows {
         let gaps: Vec<String> = gaps.iter().map(|gap| format!("{gap:.0}")).collect();
-        let _ = write!(text, "\n{what}, {}: {}", against.name(), gaps.join(" "));
+        let _ = write!(text, "\n{event}, {}: {}", target.name(), gaps.join(" "));
     }
     text + "\n"
 }
 
-fn name(kind: Kind) -> &'static str {
+fn label(kind: FaultKind) -> &'static str {
     match kind {
-        Kind::Kill => "kill -9",
-        Kind::StopCont => "SIGSTOP",
-        Kind::Cut => "cut off",
-        Kind::Move => "asked to stop",
+        FaultKind::Kill => "kill -9",
+        FaultKind::StopCont => "SIGSTOP",
+        FaultKind::Isolate => "cut off",
+        FaultKind::Terminate => "asked to stop",
     }
 }
 
 /// The smallest of `sorted` that so large a share does not exceed.
-fn percentile(sorted: &[f64], share: f64) -> f64 {
-    let rank = (share * sorted.len() as f64).ceil() as usize;
+fn percentile(sorted: &[f64], quantile: f64) -> f64 {
+    let rank = (quantile * sorted.len() as f64).ceil() as usize;
     sorted.get(rank.max(1) - 1).copied().unwrap_or(f64::NAN)
 }
 
@@ -61,10 +62,10 @@ mod tests {
     use super::percentile;
 
     #[test]
-    fn percentiles_are_of_the_nearest_rank() {
+    fn percentiles_use_the_nearest_rank() {
         let gaps: Vec<f64> = (1..=20).map(f64::from).collect();
         assert_eq!(
-            [0.5, 0.95, 0.99, 1.0].map(|share| percentile(&gaps, share)),
+            [0.5, 0.95, 0.99, 1.0].map(|quantile| percentile(&gaps, quantile)),
             [10.0, 19.0, 20.0, 20.0]
         );
         assert_eq!(percentile(&[7.0], 0.5), 7.0);

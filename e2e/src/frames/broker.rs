@@ -10,17 +10,17 @@ use tempfile::TempDir;
 use wire::create_topics::request::CreatableTopic;
 use wire::{ApiKey, CreateTopicsRequest, Request, Str, Uuid};
 
-use crate::ask::{ask, get};
 use crate::launch;
-use crate::process::{memory, until};
+use crate::process::{memory_bytes, wait_until};
+use crate::requests::{get, send_request};
 use crate::server::{free_port, klamm_binary};
 
 /// How long it may take to start, and to stop.
-const LIMIT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A running broker. Killed when dropped.
 pub struct Broker {
-    folder: TempDir,
+    dir: TempDir,
     child: Child,
     port: u16,
     http: u16,
@@ -28,7 +28,7 @@ pub struct Broker {
 
 /// What an API's frames came to, as the broker counts them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Counted {
+pub struct RequestCounts {
     /// Requests whose header was read.
     pub headers: u64,
     /// Requests whose body was read to its end.
@@ -41,28 +41,28 @@ impl Broker {
     /// # Errors
     /// When it is not ready in time.
     pub fn start(advertised: Option<u16>, settings: &[&str]) -> Result<Self> {
-        let folder = tempfile::Builder::new().prefix("klamm-e2e-").tempdir()?;
+        let dir = tempfile::Builder::new().prefix("klamm-e2e-").tempdir()?;
         let (port, http) = (free_port()?, free_port()?);
-        let log = File::create(folder.path().join("broker.log"))?;
+        let log = File::create(dir.path().join("broker.log"))?;
         let address = |port: u16| format!("127.0.0.1:{port}");
-        let own = [
-            format!("log.dirs={}", folder.path().join("data").display()),
+        let base_settings = [
+            format!("log.dirs={}", dir.path().join("data").display()),
             format!("listeners=PLAINTEXT://{}", address(port)),
             format!("advertised.listeners=PLAINTEXT://{}", address(advertised.unwrap_or(port))),
             format!("klamm.http.listener={}", address(http)),
         ];
         let mut command = launch::broker(
             klamm_binary()?,
-            own.iter().map(String::as_str).chain(settings.iter().copied()),
+            base_settings.iter().map(String::as_str).chain(settings.iter().copied()),
         );
         // At the default level, the log would have a line for each closed connection.
         command.env("KLAMM_LOG", "warn,audit=info");
         command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
         let child = command.spawn().with_context(|| format!("running {command:?}"))?;
-        let mut broker = Self { folder, child, port, http };
-        let ready = until("the broker is ready", LIMIT, || {
+        let mut broker = Self { dir, child, port, http };
+        let ready = wait_until("the broker is ready", TIMEOUT, || {
             ensure!(broker.is_running()?, "it ended at once");
-            Ok(broker.get("/readyz").is_ok_and(|said| said == "ready\n").then_some(()))
+            Ok(broker.get("/readyz").is_ok_and(|output| output == "ready\n").then_some(()))
         });
         ready.with_context(|| broker.log().unwrap_or_default())?;
         Ok(broker)
@@ -77,15 +77,15 @@ impl Broker {
     ///
     /// # Errors
     /// When there is no answer, or none that can be read.
-    pub fn ask<R: Request>(&self, request: &R) -> Result<R::Response> {
-        ask(([127, 0, 0, 1], self.port).into(), request, LIMIT)
+    pub fn send<R: Request>(&self, request: &R) -> Result<R::Response> {
+        send_request(([127, 0, 0, 1], self.port).into(), request, TIMEOUT)
     }
 
     /// Creates a topic, and gives its id.
     ///
     /// # Errors
     /// When it is refused.
-    pub fn create(&self, name: &str, partitions: i32) -> Result<Uuid> {
+    pub fn create_topic(&self, name: &str, partitions: i32) -> Result<Uuid> {
         let topic = CreatableTopic {
             name: Str::from(name),
             num_partitions: partitions,
@@ -93,8 +93,8 @@ impl Broker {
             ..Default::default()
         };
         let request = CreateTopicsRequest { topics: vec![topic], ..Default::default() };
-        let mut answer = self.ask(&request)?;
-        let created = answer.topics.pop().context("no topic in the answer")?;
+        let mut response = self.send(&request)?;
+        let created = response.topics.pop().context("no topic in the answer")?;
         ensure!(created.error_code == 0, "{name}: {:?}", created.error_message);
         Ok(created.topic_id)
     }
@@ -112,15 +112,15 @@ impl Broker {
     /// # Errors
     /// When its log cannot be read.
     pub fn log(&self) -> Result<String> {
-        Ok(fs::read_to_string(self.folder.path().join("broker.log"))?)
+        Ok(fs::read_to_string(self.dir.path().join("broker.log"))?)
     }
 
     /// A line of `/proc/PID/status` that counts KiB, in bytes: `VmRSS` is now, `VmHWM` was the most.
     ///
     /// # Errors
     /// When the system does not tell.
-    pub fn memory(&self, line: &str) -> Result<u64> {
-        memory(self.child.id(), line)
+    pub fn memory_bytes(&self, field: &str) -> Result<u64> {
+        memory_bytes(self.child.id(), field)
     }
 
     /// Files and sockets that it has open.
@@ -135,29 +135,29 @@ impl Broker {
     ///
     /// # Errors
     /// When `/metrics` is not served, or is not what it was.
-    pub fn counted(&self) -> Result<BTreeMap<ApiKey, Counted>> {
+    pub fn request_counts(&self) -> Result<BTreeMap<ApiKey, RequestCounts>> {
         let text = self.get("/metrics")?;
-        let mut counted: BTreeMap<ApiKey, Counted> = BTreeMap::new();
+        let mut counts: BTreeMap<ApiKey, RequestCounts> = BTreeMap::new();
         // Errors come behind the requests that they are among.
         for line in text.lines().filter(|line| !line.starts_with('#')) {
             let Some((name, rest)) = line.split_once("{api=\"") else { continue };
             let (api, rest) = rest.split_once('"').with_context(|| line.to_owned())?;
             let (labels, value) = rest.split_once("} ").with_context(|| line.to_owned())?;
             let key = ApiKey::ALL.iter().find(|key| key.name() == api);
-            let of = counted.entry(*key.with_context(|| line.to_owned())?).or_default();
+            let entry = counts.entry(*key.with_context(|| line.to_owned())?).or_default();
             match (name, labels) {
                 ("klamm_requests_total", _) => {
-                    of.headers = value.parse()?;
-                    of.bodies = of.headers;
+                    entry.headers = value.parse()?;
+                    entry.bodies = entry.headers;
                 }
                 ("klamm_request_errors_total", ",class=\"unreadable\"") => {
-                    of.bodies = of.headers.saturating_sub(value.parse()?);
+                    entry.bodies = entry.headers.saturating_sub(value.parse()?);
                 }
                 _ => {}
             }
         }
-        ensure!(!counted.is_empty(), "no requests are counted in\n{text}");
-        Ok(counted)
+        ensure!(!counts.is_empty(), "no requests are counted in\n{text}");
+        Ok(counts)
     }
 
     /// Asks it to stop (SIGTERM) and waits until it did.
@@ -165,19 +165,19 @@ impl Broker {
     /// # Errors
     /// When it does not stop in time, or not cleanly.
     pub fn stop(mut self) -> Result<()> {
-        let sent = Command::new("sh")
+        let kill_status = Command::new("sh")
             .args(["-c", r#"kill "$@""#, "sh"])
             .arg(self.child.id().to_string())
             .status()?;
-        ensure!(sent.success(), "cannot signal the broker");
-        let status = until("the broker stops", LIMIT, || Ok(self.child.try_wait()?))?;
+        ensure!(kill_status.success(), "cannot signal the broker");
+        let status = wait_until("the broker stops", TIMEOUT, || Ok(self.child.try_wait()?))?;
         ensure!(status.success(), "the broker ended with {status}\n{}", self.log()?);
         Ok(())
     }
 
     /// A page of its HTTP port.
     fn get(&self, path: &str) -> Result<String> {
-        get(([127, 0, 0, 1], self.http).into(), path, LIMIT)
+        get(([127, 0, 0, 1], self.http).into(), path, TIMEOUT)
     }
 }
 

@@ -13,14 +13,14 @@ use wire::Uuid;
 use super::Frame;
 
 /// What was captured.
-pub struct Captured {
+pub struct CapturedFrames {
     /// The id that the topic had.
     pub topic_id: Uuid,
     /// The frames.
     pub frames: Vec<Frame>,
 }
 
-impl Captured {
+impl CapturedFrames {
     /// The fixture.
     ///
     /// # Errors
@@ -34,9 +34,9 @@ impl Captured {
         let id = unhex(head.strip_prefix("topic-id ").context("no topic-id")?)?;
         let topic_id = Uuid(id.try_into().ok().context("an id has 16 bytes")?);
         let frames = rest.lines().map(|line| {
-            let words: Vec<&str> = line.split(' ').collect();
-            let [author, api, version, bytes] = words[..] else { anyhow::bail!("{line}") };
-            let frame = Frame::new(author, unhex(bytes)?).with_context(|| line.to_owned())?;
+            let fields: Vec<&str> = line.split(' ').collect();
+            let [source, api, version, bytes] = fields[..] else { anyhow::bail!("{line}") };
+            let frame = Frame::new(source, unhex(bytes)?).with_context(|| line.to_owned())?;
             ensure!(frame.key.name() == api && frame.version.to_string() == version, "{line}");
             Ok(frame)
         });
@@ -44,21 +44,21 @@ impl Captured {
     }
 
     /// As [`Captured::load`] reads it.
-    pub fn print(&self) -> String {
+    pub fn to_text(&self) -> String {
         let mut text = format!("topic-id {}\n", hex(&self.topic_id.0));
-        for Frame { author, key, version, bytes, .. } in &self.frames {
-            let _ = writeln!(text, "{author} {key} {version} {}", hex(bytes));
+        for Frame { source, key, version, bytes, .. } in &self.frames {
+            let _ = writeln!(text, "{source} {key} {version} {}", hex(bytes));
         }
         text
     }
 
     /// The frames, speaking of the topic with this id instead.
-    pub fn about(self, topic_id: Uuid) -> Vec<Frame> {
-        let before = self.topic_id.0;
+    pub fn with_topic_id(self, topic_id: Uuid) -> Vec<Frame> {
+        let old_id = self.topic_id.0;
         let renamed = self.frames.into_iter().map(|mut frame| {
-            let found = frame.bytes.windows(before.len()).position(|window| window == before);
-            if let Some(at) = found {
-                frame.bytes[at..at + before.len()].copy_from_slice(&topic_id.0);
+            let position = frame.bytes.windows(old_id.len()).position(|window| window == old_id);
+            if let Some(at) = position {
+                frame.bytes[at..at + old_id.len()].copy_from_slice(&topic_id.0);
             }
             frame
         });
@@ -84,21 +84,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_captured_is_printed_as_it_was_read() {
+    fn fixture_round_trips() {
         let text = include_str!("../../fixtures/frames.txt");
-        assert_eq!(Captured::parse(text).unwrap().print(), text);
+        assert_eq!(CapturedFrames::parse(text).unwrap().to_text(), text);
     }
 
     #[test]
-    fn frames_speak_of_the_topic_that_there_is() {
-        let captured = Captured::load().unwrap();
-        let (before, now) = (captured.topic_id, Uuid([7; 16]));
-        let frames = captured.about(now);
-        let holds = |id: Uuid| {
+    fn topic_id_is_replaced_in_all_frames() {
+        let captured = CapturedFrames::load().unwrap();
+        let (old_id, new_id) = (captured.topic_id, Uuid([7; 16]));
+        let frames = captured.with_topic_id(new_id);
+        let frames_with = |id: Uuid| {
             let count = |frame: &&Frame| frame.bytes.windows(16).any(|window| window == id.0);
             frames.iter().filter(count).count()
         };
-        assert!(holds(now) > 0, "no frame names a topic by its id");
-        assert_eq!(holds(before), 0);
+        assert!(frames_with(new_id) > 0, "no frame names a topic by its id");
+        assert_eq!(frames_with(old_id), 0);
     }
 }

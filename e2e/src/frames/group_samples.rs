@@ -5,7 +5,7 @@ use wire::streams_group_heartbeat::request::{CopartitionGroup, Endpoint, Subtopo
 use wire::*;
 
 use super::Frame;
-use super::samples::{TOPIC, add, since, text};
+use super::samples::{TOPIC, add, text, when};
 
 const CONSUMERS: &str = "shipping";
 const STREAMS: &str = "order-totals";
@@ -16,7 +16,7 @@ pub(super) fn add_all(frames: &mut Vec<Frame>) -> Result<()> {
         member_id: text("member-1"),
         rebalance_timeout_ms: 30_000,
         subscribed_topic_names: Some(vec![text(TOPIC)]),
-        subscribed_topic_regex: since(v >= 1, Some(text("returns-[a-z]{2}"))),
+        subscribed_topic_regex: when(v >= 1, Some(text("returns-[a-z]{2}"))),
         server_assignor: Some(text("range")),
         topic_partitions: Some(Vec::new()),
         ..Default::default()

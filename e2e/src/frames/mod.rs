@@ -20,17 +20,17 @@ mod transaction_samples;
 
 use anyhow::{Context, Result};
 use bytes::Bytes;
-use wire::frame::{Head, LENGTH_BYTES};
+use wire::frame::{LENGTH_BYTES, RequestHead};
 use wire::{ApiKey, Reader};
 
 /// Decodes a response frame of a version into its `Debug` form.
-pub type ShowResponse = fn(Bytes, i16) -> Result<String>;
+pub type FormatResponse = fn(Bytes, i16) -> Result<String>;
 
 /// A valid request as it goes over a socket, length prefix included.
 #[derive(Clone, Debug)]
 pub struct Frame {
     /// Who wrote it.
-    pub author: String,
+    pub source: String,
     /// What it asks for.
     pub key: ApiKey,
     /// The version of its body.
@@ -38,9 +38,9 @@ pub struct Frame {
     /// All of it.
     pub bytes: Vec<u8>,
     /// Where its body begins.
-    pub body: usize,
+    pub body_offset: usize,
     /// Decodes its response. Captured frames have none.
-    pub show_response: Option<ShowResponse>,
+    pub format_response: Option<FormatResponse>,
 }
 
 impl Frame {
@@ -48,11 +48,18 @@ impl Frame {
     ///
     /// # Errors
     /// When they do not begin as a request does.
-    pub fn new(author: &str, bytes: Vec<u8>) -> Result<Self> {
+    pub fn new(source: &str, bytes: Vec<u8>) -> Result<Self> {
         let content = bytes.get(LENGTH_BYTES..).context("shorter than a length")?;
         let mut reader = Reader::new(Bytes::copy_from_slice(content));
-        let Head { key, version, .. } = Head::decode(&mut reader)?;
-        let body = bytes.len() - reader.remaining();
-        Ok(Self { author: author.to_owned(), key, version, bytes, body, show_response: None })
+        let RequestHead { key, version, .. } = RequestHead::decode(&mut reader)?;
+        let body_offset = bytes.len() - reader.remaining();
+        Ok(Self {
+            source: source.to_owned(),
+            key,
+            version,
+            bytes,
+            body_offset,
+            format_response: None,
+        })
     }
 }

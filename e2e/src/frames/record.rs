@@ -13,11 +13,11 @@ use wire::frame::LENGTH_BYTES;
 use super::Frame;
 
 /// Frames kept of one author, API and version: the shortest and the longest.
-const KEPT: usize = 2;
+const FRAMES_PER_VERSION: usize = 2;
 /// Longer frames are not kept: they would show nothing that shorter ones do not.
 const BYTES_MAX: usize = 3000;
 
-type Heard = BTreeMap<(String, ApiKey, i16), Vec<Frame>>;
+type RecordedFrames = BTreeMap<(String, ApiKey, i16), Vec<Frame>>;
 
 /// A port that leads to a broker.
 pub struct Recorder {
@@ -28,10 +28,10 @@ pub struct Recorder {
 #[derive(Default)]
 struct State {
     /// Where connections lead to.
-    broker: u16,
+    broker_port: u16,
     /// Who is being recorded.
-    author: String,
-    heard: Heard,
+    source: String,
+    frames: RecordedFrames,
 }
 
 impl Recorder {
@@ -46,12 +46,12 @@ impl Recorder {
         let shared = Arc::clone(&state);
         thread::spawn(move || {
             for client in listener.incoming().flatten() {
-                let (broker, author) = {
+                let (broker_port, source) = {
                     let state = lock(&shared);
-                    (state.broker, state.author.clone())
+                    (state.broker_port, state.source.clone())
                 };
                 // A client whose connection breaks tries again, and says so if it gives up.
-                let _ = pass(client, broker, author, &shared);
+                let _ = proxy(client, broker_port, source, &shared);
             }
         });
         Ok(Self { port, state })
@@ -63,18 +63,18 @@ impl Recorder {
     }
 
     /// Connections lead to this port from now on.
-    pub fn lead_to(&self, broker: u16) {
-        lock(&self.state).broker = broker;
+    pub fn set_target(&self, broker_port: u16) {
+        lock(&self.state).broker_port = broker_port;
     }
 
     /// New connections are this client's.
-    pub fn listen_to(&self, author: &str) {
-        author.clone_into(&mut lock(&self.state).author);
+    pub fn set_source(&self, source: &str) {
+        source.clone_into(&mut lock(&self.state).source);
     }
 
     /// What was heard, by author, API and version.
-    pub fn heard(&self) -> Vec<Frame> {
-        lock(&self.state).heard.values().flatten().cloned().collect()
+    pub fn frames(&self) -> Vec<Frame> {
+        lock(&self.state).frames.values().flatten().cloned().collect()
     }
 }
 
@@ -82,23 +82,23 @@ fn lock(state: &Mutex<State>) -> MutexGuard<'_, State> {
     state.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-fn pass(
+fn proxy(
     mut client: TcpStream,
-    broker: u16,
-    author: String,
+    broker_port: u16,
+    source: String,
     state: &Arc<Mutex<State>>,
 ) -> Result<()> {
-    let mut server = TcpStream::connect(("127.0.0.1", broker))?;
-    let (mut answers, mut to_client) = (server.try_clone()?, client.try_clone()?);
+    let mut server = TcpStream::connect(("127.0.0.1", broker_port))?;
+    let (mut from_server, mut to_client) = (server.try_clone()?, client.try_clone()?);
     thread::spawn(move || {
         // Either side may end first; the other one is told.
-        let _ = std::io::copy(&mut answers, &mut to_client);
+        let _ = std::io::copy(&mut from_server, &mut to_client);
         let _ = to_client.shutdown(Shutdown::Both);
     });
     let state = Arc::clone(state);
     thread::spawn(move || {
-        while let Some(bytes) = read(&mut client) {
-            keep(&state, &author, &bytes);
+        while let Some(bytes) = read_frame(&mut client) {
+            store(&state, &source, &bytes);
             if server.write_all(&bytes).is_err() {
                 break;
             }
@@ -109,7 +109,7 @@ fn pass(
 }
 
 /// The next frame, length prefix included; `None` when there is no more.
-fn read(client: &mut TcpStream) -> Option<Vec<u8>> {
+fn read_frame(client: &mut TcpStream) -> Option<Vec<u8>> {
     let mut bytes = vec![0; LENGTH_BYTES];
     client.read_exact(&mut bytes).ok()?;
     let length = u32::from_be_bytes(*bytes.first_chunk()?);
@@ -118,16 +118,16 @@ fn read(client: &mut TcpStream) -> Option<Vec<u8>> {
     Some(bytes)
 }
 
-fn keep(state: &Mutex<State>, author: &str, bytes: &[u8]) {
+fn store(state: &Mutex<State>, source: &str, bytes: &[u8]) {
     if bytes.len() > BYTES_MAX {
         return;
     }
-    let Ok(frame) = Frame::new(author, bytes.to_vec()) else { return };
+    let Ok(frame) = Frame::new(source, bytes.to_vec()) else { return };
     let mut state = lock(state);
-    let kept = state.heard.entry((author.to_owned(), frame.key, frame.version)).or_default();
-    kept.push(frame);
-    kept.sort_by_key(|frame| frame.bytes.len());
-    if kept.len() > KEPT {
-        kept.remove(1);
+    let stored = state.frames.entry((source.to_owned(), frame.key, frame.version)).or_default();
+    stored.push(frame);
+    stored.sort_by_key(|frame| frame.bytes.len());
+    if stored.len() > FRAMES_PER_VERSION {
+        stored.remove(1);
     }
 }

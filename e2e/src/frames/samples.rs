@@ -16,7 +16,7 @@ pub(super) const TOPIC: &str = "orders";
 const SCRATCH: &str = "scratch";
 pub(super) const GROUP: &str = "inventory-service";
 const MEMBER: &str = "member-1-2f0c";
-const AUTHOR: &str = "wire";
+const SOURCE: &str = "wire";
 
 /// Every sample. `id` is the id of the topic `orders`.
 ///
@@ -48,8 +48,8 @@ pub(super) fn add<R: Request<Response: std::fmt::Debug>>(
         let number = i32::try_from(frames.len())?;
         let encoded = frame::request(&sample(version), version, number, Some(&client));
         let encoded = encoded.with_context(|| format!("{} v{version}", R::NAME))?;
-        let mut sample = Frame::new(AUTHOR, encoded.into_bytes().to_vec())?;
-        sample.show_response = Some(|bytes, version| {
+        let mut sample = Frame::new(SOURCE, encoded.into_bytes().to_vec())?;
+        sample.format_response = Some(|bytes, version| {
             Ok(format!("{:?}", frame::decode_response::<R::Response>(bytes, version)?.1))
         });
         frames.push(sample);
@@ -58,8 +58,8 @@ pub(super) fn add<R: Request<Response: std::fmt::Debug>>(
 }
 
 /// `value` where the version has the field.
-pub(super) fn since<T: Default>(has: bool, value: T) -> T {
-    if has { value } else { T::default() }
+pub(super) fn when<T: Default>(has_field: bool, value: T) -> T {
+    if has_field { value } else { T::default() }
 }
 
 pub(super) fn text(text: &'static str) -> Str {
@@ -67,16 +67,16 @@ pub(super) fn text(text: &'static str) -> Str {
 }
 
 /// A topic's name until the versions that have its id.
-fn named(has_id: bool) -> Str {
-    since(!has_id, text(TOPIC))
+fn topic_name(has_id: bool) -> Str {
+    when(!has_id, text(TOPIC))
 }
 
 fn cluster(frames: &mut Vec<Frame>, id: Uuid) -> Result<()> {
     use metadata::request::MetadataRequestTopic;
 
     add(frames, |v| ApiVersionsRequest {
-        client_software_name: since(v >= 3, text("sample")),
-        client_software_version: since(v >= 3, text("1.0")),
+        client_software_name: when(v >= 3, text("sample")),
+        client_software_version: when(v >= 3, text("1.0")),
         ..Default::default()
     })?;
     add(frames, |v| DescribeClusterRequest {
@@ -132,7 +132,7 @@ fn cluster(frames: &mut Vec<Frame>, id: Uuid) -> Result<()> {
         topics: Some(vec![
             MetadataRequestTopic { name: Some(text(TOPIC)), ..Default::default() },
             MetadataRequestTopic {
-                topic_id: since(v >= 10, id),
+                topic_id: when(v >= 10, id),
                 name: if v >= 10 { None } else { Some(text(SCRATCH)) },
                 ..Default::default()
             },
@@ -170,8 +170,8 @@ fn data(frames: &mut Vec<Frame>, id: Uuid) -> Result<()> {
         acks: if v % 2 == 0 { 1 } else { -1 },
         timeout_ms: 1000,
         topic_data: vec![TopicProduceData {
-            name: named(v >= 13),
-            topic_id: since(v >= 13, id),
+            name: topic_name(v >= 13),
+            topic_id: when(v >= 13, id),
             partition_data: (0..)
                 .zip(records)
                 .map(|(index, records)| PartitionProduceData {
@@ -195,8 +195,8 @@ fn data(frames: &mut Vec<Frame>, id: Uuid) -> Result<()> {
         isolation_level: 1,
         session_epoch: if v >= 7 { 0 } else { -1 },
         topics: vec![FetchTopic {
-            topic: named(v >= 13),
-            topic_id: since(v >= 13, id),
+            topic: topic_name(v >= 13),
+            topic_id: when(v >= 13, id),
             partitions: (0..2)
                 .map(|partition| FetchPartition {
                     partition,
@@ -208,16 +208,16 @@ fn data(frames: &mut Vec<Frame>, id: Uuid) -> Result<()> {
                 .collect(),
             ..Default::default()
         }],
-        forgotten_topics_data: since(
+        forgotten_topics_data: when(
             v >= 7,
             vec![ForgottenTopic {
-                topic: since(v < 13, text(SCRATCH)),
-                topic_id: since(v >= 13, id),
+                topic: when(v < 13, text(SCRATCH)),
+                topic_id: when(v >= 13, id),
                 partitions: vec![2],
                 ..Default::default()
             }],
         ),
-        rack_id: since(v >= 11, text("rack-1")),
+        rack_id: when(v >= 11, text("rack-1")),
         ..Default::default()
     })?;
     add(frames, |v| ListOffsetsRequest {
@@ -234,7 +234,7 @@ fn data(frames: &mut Vec<Frame>, id: Uuid) -> Result<()> {
                 .into(),
             ..Default::default()
         }],
-        timeout_ms: since(v >= 10, 1000),
+        timeout_ms: when(v >= 10, 1000),
         ..Default::default()
     })?;
     add(frames, |_| OffsetForLeaderEpochRequest {
@@ -274,15 +274,15 @@ fn group(frames: &mut Vec<Frame>) -> Result<()> {
     use sync_group::request::SyncGroupRequestAssignment;
 
     add(frames, |v| FindCoordinatorRequest {
-        key: since(v < 4, text(GROUP)),
-        coordinator_keys: since(v >= 4, vec![text(GROUP), text("billing-service")]),
+        key: when(v < 4, text(GROUP)),
+        coordinator_keys: when(v >= 4, vec![text(GROUP), text("billing-service")]),
         ..Default::default()
     })?;
     add(frames, |v| JoinGroupRequest {
         group_id: text(GROUP),
         session_timeout_ms: 6000,
         rebalance_timeout_ms: if v >= 1 { 6000 } else { -1 },
-        group_instance_id: since(v >= 5, Some(text("shelf-1"))),
+        group_instance_id: when(v >= 5, Some(text("shelf-1"))),
         protocol_type: text("consumer"),
         protocols: [text("range"), text("roundrobin")]
             .map(|name| JoinGroupRequestProtocol {
@@ -291,15 +291,15 @@ fn group(frames: &mut Vec<Frame>) -> Result<()> {
                 ..Default::default()
             })
             .into(),
-        reason: since(v >= 8, Some(text("rebalance"))),
+        reason: when(v >= 8, Some(text("rebalance"))),
         ..Default::default()
     })?;
     add(frames, |v| SyncGroupRequest {
         group_id: text(GROUP),
         generation_id: 1,
         member_id: text(MEMBER),
-        protocol_type: since(v >= 5, Some(text("consumer"))),
-        protocol_name: since(v >= 5, Some(text("range"))),
+        protocol_type: when(v >= 5, Some(text("consumer"))),
+        protocol_name: when(v >= 5, Some(text("range"))),
         assignments: vec![SyncGroupRequestAssignment {
             member_id: text(MEMBER),
             assignment: Bytes::from_static(
@@ -313,18 +313,18 @@ fn group(frames: &mut Vec<Frame>) -> Result<()> {
         group_id: text(GROUP),
         generation_id: 1,
         member_id: text(MEMBER),
-        group_instance_id: since(v >= 3, Some(text("shelf-1"))),
+        group_instance_id: when(v >= 3, Some(text("shelf-1"))),
         ..Default::default()
     })?;
     add(frames, |v| LeaveGroupRequest {
         group_id: text(GROUP),
-        member_id: since(v < 3, text(MEMBER)),
-        members: since(
+        member_id: when(v < 3, text(MEMBER)),
+        members: when(
             v >= 3,
             vec![MemberIdentity {
                 member_id: text(MEMBER),
                 group_instance_id: Some(text("shelf-2")),
-                reason: since(v >= 5, Some(text("closing"))),
+                reason: when(v >= 5, Some(text("closing"))),
                 ..Default::default()
             }],
         ),
@@ -336,8 +336,8 @@ fn group(frames: &mut Vec<Frame>) -> Result<()> {
         ..Default::default()
     })?;
     add(frames, |v| ListGroupsRequest {
-        states_filter: since(v >= 4, vec![text("Stable"), text("Empty")]),
-        types_filter: since(v >= 5, vec![text("classic")]),
+        states_filter: when(v >= 4, vec![text("Stable"), text("Empty")]),
+        types_filter: when(v >= 5, vec![text("classic")]),
         ..Default::default()
     })?;
     add(frames, |_| DeleteGroupsRequest {
@@ -357,8 +357,8 @@ fn offsets(frames: &mut Vec<Frame>, id: Uuid) -> Result<()> {
     add(frames, |v| OffsetCommitRequest {
         group_id: text("billing-service"),
         topics: vec![OffsetCommitRequestTopic {
-            name: named(v >= 10),
-            topic_id: since(v >= 10, id),
+            name: topic_name(v >= 10),
+            topic_id: when(v >= 10, id),
             partitions: (0..2)
                 .map(|partition_index| OffsetCommitRequestPartition {
                     partition_index,
@@ -373,8 +373,8 @@ fn offsets(frames: &mut Vec<Frame>, id: Uuid) -> Result<()> {
         ..Default::default()
     })?;
     add(frames, |v| OffsetFetchRequest {
-        group_id: since(v < 8, text("billing-service")),
-        topics: Some(since(
+        group_id: when(v < 8, text("billing-service")),
+        topics: Some(when(
             v < 8,
             vec![OffsetFetchRequestTopic {
                 name: text(TOPIC),
@@ -382,13 +382,13 @@ fn offsets(frames: &mut Vec<Frame>, id: Uuid) -> Result<()> {
                 ..Default::default()
             }],
         )),
-        groups: since(
+        groups: when(
             v >= 8,
             vec![OffsetFetchRequestGroup {
                 group_id: text("billing-service"),
                 topics: Some(vec![OffsetFetchRequestTopics {
-                    name: named(v >= 10),
-                    topic_id: since(v >= 10, id),
+                    name: topic_name(v >= 10),
+                    topic_id: when(v >= 10, id),
                     partition_indexes: vec![0, 1, 2],
                     ..Default::default()
                 }]),
@@ -451,14 +451,14 @@ fn topics(frames: &mut Vec<Frame>) -> Result<()> {
     add(frames, |_| create(false, scratch(2, &[])))?;
     add(frames, |_| create(true, scratch(-1, &[1, 1])))?;
     add(frames, |v| DeleteTopicsRequest {
-        topics: since(
+        topics: when(
             v >= 6,
             vec![
                 DeleteTopicState { name: Some(text(SCRATCH)), ..Default::default() },
                 DeleteTopicState { topic_id: Uuid([9; 16]), ..Default::default() },
             ],
         ),
-        topic_names: since(v < 6, vec![text(SCRATCH)]),
+        topic_names: when(v < 6, vec![text(SCRATCH)]),
         timeout_ms: 1000,
         ..Default::default()
     })?;
@@ -604,7 +604,7 @@ fn administration(frames: &mut Vec<Frame>) -> Result<()> {
         ..Default::default()
     })?;
     add(frames, |v| ListConfigResourcesRequest {
-        resource_types: since(v >= 1, vec![2, 4, 8, 16, 32]),
+        resource_types: when(v >= 1, vec![2, 4, 8, 16, 32]),
         ..Default::default()
     })?;
     add(frames, |_| DescribeProducersRequest {

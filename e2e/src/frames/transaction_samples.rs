@@ -11,16 +11,16 @@ use wire::write_txn_markers::request::{WritableTxnMarker, WritableTxnMarkerTopic
 use wire::*;
 
 use super::Frame;
-use super::samples::{GROUP, TOPIC, add, since, text};
+use super::samples::{GROUP, TOPIC, add, text, when};
 
 const ID: &str = "billing-1";
 
 pub(super) fn add_all(frames: &mut Vec<Frame>, topic_id: Uuid) -> Result<()> {
     let producer_id = 1;
     add(frames, |v| FindCoordinatorRequest {
-        key_type: since(v >= 1, 1),
-        key: since(v < 4, text(ID)),
-        coordinator_keys: since(v >= 4, vec![text(ID)]),
+        key_type: when(v >= 1, 1),
+        key: when(v < 4, text(ID)),
+        coordinator_keys: when(v >= 4, vec![text(ID)]),
         ..Default::default()
     })?;
     add(frames, |_| InitProducerIdRequest {
@@ -105,7 +105,7 @@ pub(super) fn add_all(frames: &mut Vec<Frame>, topic_id: Uuid) -> Result<()> {
         state_filters: vec![text("Ongoing"), text("Empty")],
         producer_id_filters: vec![producer_id],
         duration_filter: if v >= 1 { 1000 } else { -1 },
-        transactional_id_pattern: since(v >= 2, Some(text("billing-[0-9]+"))),
+        transactional_id_pattern: when(v >= 2, Some(text("billing-[0-9]+"))),
         ..Default::default()
     })
 }

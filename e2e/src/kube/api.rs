@@ -9,11 +9,11 @@ use client::http::{self, Request};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use super::Site;
-use crate::process::{Process, until};
+use super::Environment;
+use crate::process::{Process, wait_until};
 
 /// How long `kubectl proxy` may take to listen.
-const LISTENS: Duration = Duration::from_secs(20);
+const START_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Longer than the API server's own request timeout.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(90);
@@ -22,7 +22,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(90);
 pub struct Api {
     socket: PathBuf,
     _proxy: Process,
-    _folder: TempDir,
+    _dir: TempDir,
 }
 
 impl Api {
@@ -30,15 +30,16 @@ impl Api {
     ///
     /// # Errors
     /// When `kubectl proxy` does not listen.
-    pub fn open(site: &Site) -> Result<Self> {
-        let folder = tempfile::tempdir()?;
-        let socket = folder.path().join("api");
-        let mut proxy = site.command("kubectl");
+    pub fn open(env: &Environment) -> Result<Self> {
+        let dir = tempfile::tempdir()?;
+        let socket = dir.path().join("api");
+        let mut proxy = env.command("kubectl");
         proxy.arg("proxy").arg("--unix-socket").arg(&socket);
         let proxy = Process::start("kubectl proxy", &mut proxy, |_| None)?;
-        let listens = || Ok(UnixStream::connect(&socket).is_ok().then_some(()));
-        until("kubectl proxy listens", LISTENS, listens).with_context(|| proxy.notes())?;
-        Ok(Self { socket, _proxy: proxy, _folder: folder })
+        let is_listening = || Ok(UnixStream::connect(&socket).is_ok().then_some(()));
+        wait_until("kubectl proxy listens", START_TIMEOUT, is_listening)
+            .with_context(|| proxy.recent_output())?;
+        Ok(Self { socket, _proxy: proxy, _dir: dir })
     }
 
     /// What is at `path`.
@@ -54,7 +55,7 @@ impl Api {
     /// # Errors
     /// When it is refused.
     pub fn get_text(&self, path: &str) -> Result<String> {
-        self.ask("GET", path, "")
+        self.send("GET", path, "")
     }
 
     /// Creates an object, YAML, among those at `path`.
@@ -62,7 +63,7 @@ impl Api {
     /// # Errors
     /// When it is refused.
     pub fn create(&self, path: &str, object: &str) -> Result<()> {
-        self.ask("POST", path, object).map(drop)
+        self.send("POST", path, object).map(drop)
     }
 
     /// Deletes the object at `path`.
@@ -70,18 +71,18 @@ impl Api {
     /// # Errors
     /// When it is refused.
     pub fn delete(&self, path: &str) -> Result<()> {
-        self.ask("DELETE", path, "").map(drop)
+        self.send("DELETE", path, "").map(drop)
     }
 
     /// Sends one request on a new connection.
-    fn ask(&self, method: &str, path: &str, body: &str) -> Result<String> {
+    fn send(&self, method: &str, path: &str, body: &str) -> Result<String> {
         let request = Request::builder()
             .method(method)
             .uri(path)
             .header("host", "localhost")
             .header("content-type", "application/yaml")
             .body(body.to_owned())?;
-        let response = crate::ask::within(REQUEST_TIMEOUT, async {
+        let response = crate::requests::block_on_with_timeout(REQUEST_TIMEOUT, async {
             http::send(tokio::net::UnixStream::connect(&self.socket).await?, request).await
         })?;
         let (status, body) = (response.status(), response.body());

@@ -22,16 +22,16 @@ use serde::{Deserialize, Serialize};
 use crate::results;
 
 pub mod api;
-pub mod evidence;
+pub mod context;
+pub mod diagnostics;
+pub mod environment;
 pub mod invariants;
 pub mod scenarios;
-pub mod site;
-pub mod stage;
 pub mod store;
-pub mod witness;
+pub mod workload;
 
-pub use site::Site;
-pub use stage::Stage;
+pub use context::TestContext;
+pub use environment::Environment;
 
 /// What is promised, and how it is tried.
 pub struct Scenario {
@@ -40,18 +40,18 @@ pub struct Scenario {
     /// What is shown, as a sentence.
     pub name: &'static str,
     /// How long it may take.
-    pub limit: Duration,
+    pub time_limit: Duration,
     /// Whether every change is tried with it.
     pub is_smoke: bool,
     /// Whether it harms nodes, which only the testbed's bear.
     pub needs_testbed: bool,
     /// Tries it.
-    pub run: fn(&mut Stage<'_>) -> Result<()>,
+    pub run: fn(&mut TestContext<'_>) -> Result<()>,
 }
 
 /// What a scenario came to, as a line of the campaign's file.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Shown {
+pub struct ScenarioResult {
     /// What was tried.
     pub commit: String,
     /// Which one.
@@ -59,12 +59,15 @@ pub struct Shown {
     /// What it shows.
     pub name: String,
     /// Figures that it measured, in seconds or bytes as their names say.
-    pub figures: Vec<(String, f64)>,
+    #[serde(rename = "figures")]
+    pub measurements: Vec<(String, f64)>,
     /// Whether what always holds was looked at after it.
     #[serde(default)]
-    pub is_thorough: bool,
+    #[serde(rename = "is_thorough")]
+    pub checks_invariants: bool,
     /// How long it took, in seconds.
-    pub took_s: f64,
+    #[serde(rename = "took_s")]
+    pub elapsed_s: f64,
 }
 
 /// Runs scenarios one after the other, and goes on after one that failed. After each it is looked that what always
@@ -73,26 +76,28 @@ pub struct Shown {
 /// # Errors
 /// When one failed, by number.
 pub fn run(
-    site: &Site,
-    wanted: &[&Scenario],
+    env: &Environment,
+    selected: &[&Scenario],
     resume: Option<&Path>,
-    evidence: &Path,
-    is_thorough: bool,
+    diagnostics_dir: &Path,
+    checks_invariants: bool,
 ) -> Result<()> {
     let commit = results::commit()?;
-    let before: Vec<Shown> = results::read(resume)?;
+    let previous: Vec<ScenarioResult> = results::read(resume)?;
     let mut failed = Vec::new();
-    for scenario in wanted {
-        let is_it = |it: &Shown| it.scenario == scenario.number && (it.is_thorough || !is_thorough);
-        if before.iter().any(is_it) {
+    for scenario in selected {
+        let is_reusable = |it: &ScenarioResult| {
+            it.scenario == scenario.number && (it.checks_invariants || !checks_invariants)
+        };
+        if previous.iter().any(is_reusable) {
             println!("{:>3} {}: passed before", scenario.number, scenario.name);
             continue;
         }
-        if scenario.needs_testbed && !site.is_testbed() {
+        if scenario.needs_testbed && !env.is_testbed() {
             println!("{:>3} {}: needs the testbed, skipped", scenario.number, scenario.name);
             continue;
         }
-        if scenarios::WITH_RACKS.contains(&scenario.number) && site.minor_version()? < 35 {
+        if scenarios::WITH_RACKS.contains(&scenario.number) && env.minor_version()? < 35 {
             let hint = "set TESTBED_SOURCE=go";
             println!(
                 "{:>3} {}: needs Kubernetes 1.35, skipped; {hint}",
@@ -100,56 +105,56 @@ pub fn run(
             );
             continue;
         }
-        let begun = Instant::now();
-        let mut stage = Stage::open(site, scenario)?;
-        let result = (scenario.run)(&mut stage);
-        let took = begun.elapsed();
+        let started_at = Instant::now();
+        let mut ctx = TestContext::open(env, scenario)?;
+        let result = (scenario.run)(&mut ctx);
+        let elapsed = started_at.elapsed();
         let result = result.and_then(|()| {
-            if took > scenario.limit {
-                bail!("it took {took:?}, and may take {:?}", scenario.limit);
+            if elapsed > scenario.time_limit {
+                bail!("it took {elapsed:?}, and may take {:?}", scenario.time_limit);
             }
-            if is_thorough {
-                invariants::check(&stage).context("what always holds")
+            if checks_invariants {
+                invariants::check(&ctx).context("what always holds")
             } else {
                 Ok(())
             }
         });
-        let figures = stage.figures().to_vec();
-        let told = stage.told();
-        let folder = evidence.join(scenario.number.to_string());
+        let measurements = ctx.measurements().to_vec();
+        let summary = ctx.format_measurements();
+        let dir = diagnostics_dir.join(scenario.number.to_string());
         if result.is_err() {
-            evidence::collect(site, stage.namespace(), &folder)
+            diagnostics::collect(env, ctx.namespace(), &dir)
                 .with_context(|| format!("collecting what is known of {}", scenario.number))?;
         }
         // What wedges its namespace has not passed, and holds up no other.
-        let closed = stage.close().context("its namespace does not go");
+        let closed = ctx.close().context("its namespace does not go");
         match result.and(closed) {
             Ok(()) => {
                 println!(
                     "{:>3} {}: {:.1} s {}",
                     scenario.number,
                     scenario.name,
-                    took.as_secs_f64(),
-                    told
+                    elapsed.as_secs_f64(),
+                    summary
                 );
-                let shown = Shown {
+                let record = ScenarioResult {
                     commit: commit.clone(),
                     scenario: scenario.number,
                     name: scenario.name.to_owned(),
-                    figures,
-                    is_thorough,
-                    took_s: took.as_secs_f64(),
+                    measurements,
+                    checks_invariants,
+                    elapsed_s: elapsed.as_secs_f64(),
                 };
                 if let Some(file) = resume {
-                    results::append(file, &shown)?;
+                    results::append(file, &record)?;
                 }
             }
             Err(error) => {
                 println!(
-                    "{:>3} {}: FAILED: {error:#}; see {}; {told}",
+                    "{:>3} {}: FAILED: {error:#}; see {}; {summary}",
                     scenario.number,
                     scenario.name,
-                    folder.display()
+                    dir.display()
                 );
                 failed.push(scenario.number);
             }

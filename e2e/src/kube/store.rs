@@ -6,13 +6,13 @@ use std::net::SocketAddr;
 use anyhow::Result;
 use serde_json::json;
 
-use super::{Site, Stage};
+use super::{Environment, TestContext};
 use crate::s3::{Proxy, S3Server};
 
 /// Its bucket.
 pub const BUCKET: &str = "tier";
 /// How a Cluster says who its brokers are: by a Secret that [`Store::give_keys`] makes.
-pub const KEYS: &str = ", credentials: {secretName: store}";
+pub const CREDENTIALS_FIELD: &str = ", credentials: {secretName: store}";
 
 /// The server, and the way to it. Both end when this is dropped.
 pub struct Store {
@@ -27,10 +27,10 @@ impl Store {
     ///
     /// # Errors
     /// When it cannot be built, or this is no testbed.
-    pub fn open(site: &Site) -> Result<Self> {
+    pub fn open(env: &Environment) -> Result<Self> {
         let server = S3Server::start(&[BUCKET], false)?;
-        let door = site.listen(SocketAddr::new(site.address()?, 0))?;
-        let proxy = Proxy::start_on(door, server.address())?;
+        let listener = env.listen(SocketAddr::new(env.node_address()?, 0))?;
+        let proxy = Proxy::start_on(listener, server.address())?;
         Ok(Self { server, proxy })
     }
 
@@ -38,17 +38,19 @@ impl Store {
     ///
     /// # Errors
     /// When the API server refuses.
-    pub fn give_keys(stage: &Stage<'_>, (id, secret): (&str, &str)) -> Result<()> {
+    pub fn set_credentials(ctx: &TestContext<'_>, (id, secret): (&str, &str)) -> Result<()> {
         let secret = json!({
             "apiVersion": "v1", "kind": "Secret", "metadata": { "name": "store" },
             "stringData": { "AWS_ACCESS_KEY_ID": id, "AWS_SECRET_ACCESS_KEY": secret },
         });
-        stage.apply(&secret.to_string()).map(drop)
+        ctx.apply(&secret.to_string()).map(drop)
     }
 
     /// What a Cluster says of it in `tieredStorage`, without the braces.
-    pub fn declared(&self) -> String {
+    pub fn spec_fields(&self) -> String {
         let endpoint = self.proxy.endpoint();
-        format!("enabledByDefault: true, bucket: \"s3://{BUCKET}\", endpoint: \"{endpoint}\"{KEYS}")
+        format!(
+            "enabledByDefault: true, bucket: \"s3://{BUCKET}\", endpoint: \"{endpoint}\"{CREDENTIALS_FIELD}"
+        )
     }
 }

@@ -19,8 +19,8 @@ use crate::library::{Library, Timeouts};
 use crate::load::Load;
 use crate::order::Order;
 
+pub mod alert_scenarios;
 mod alerts;
-pub mod mishaps;
 mod page;
 mod panels;
 mod prometheus;
@@ -29,7 +29,7 @@ pub use alerts::Alerts;
 pub use prometheus::{Prometheus, Rules, TOOLS, Target};
 
 /// Where series say whose they are, as on Kubernetes: namespace and Cluster.
-const WHOSE: [&str; 2] = ["laptop", "demo"];
+const SCOPE: [&str; 2] = ["laptop", "demo"];
 const TOPIC: &str = "order-placed";
 const PARTITIONS: i32 = 12;
 const TIMEOUTS: Timeouts = Timeouts { session_ms: 10_000, heartbeat_ms: 1000 };
@@ -42,7 +42,7 @@ const SEGMENT: (&str, &str) = ("segment.bytes", "1048576");
 ///
 /// # Errors
 /// With what is wrong.
-pub fn of_three_brokers(time: Duration, folder: &Path) -> Result<()> {
+pub fn check_local_cluster(duration: Duration, dir: &Path) -> Result<()> {
     Prometheus::check_rules()?;
     let program = Library::FranzGo.build()?;
     let bucket = tempfile::tempdir()?;
@@ -50,32 +50,32 @@ pub fn of_three_brokers(time: Duration, folder: &Path) -> Result<()> {
     let limit = "klamm.storage.limit.bytes=10000000000";
     let cluster = Cluster::start(3, &[&bucket, limit, "offsets.topic.num.partitions=3"])?;
     cluster.create_topic_with(TOPIC, PARTITIONS, &[("remote.storage.enable", "true"), SEGMENT])?;
-    cluster.settle(TOPIC)?;
+    cluster.wait_until_in_sync(TOPIC)?;
     let bootstrap = cluster.bootstrap();
-    let mut load = Load::begin(Library::FranzGo.build()?, &bootstrap, TOPIC, Order::page_view)?;
-    load.go_on_for(Duration::from_secs(1))?;
+    let mut load = Load::start(Library::FranzGo.build()?, &bootstrap, TOPIC, Order::page_view)?;
+    load.send_for(Duration::from_secs(1))?;
     let _reader = program.consume(&bootstrap, TOPIC, "inventory-service", TIMEOUTS)?;
     // One that is behind, and a mistake.
     cluster.klamm(&["consume", TOPIC, "--group", "billing-service", "--count", "1000"])?;
-    let mistake = cluster.klamm(&["topic", "describe", "order-plaecd"]);
-    ensure!(mistake.is_err(), "there is no such topic");
-    let prometheus = Prometheus::start(&[], &targets(&cluster, WHOSE[1]), Rules::AsShipped)?;
-    let begun = Instant::now();
-    while begun.elapsed() < time {
-        load.go_on()?;
+    let failed_request = cluster.klamm(&["topic", "describe", "order-plaecd"]);
+    ensure!(failed_request.is_err(), "there is no such topic");
+    let prometheus = Prometheus::start(&[], &targets(&cluster, SCOPE[1]), Rules::AsShipped)?;
+    let started_at = Instant::now();
+    while started_at.elapsed() < duration {
+        load.send_burst()?;
         std::thread::sleep(PAUSE);
     }
-    look(&prometheus, &[("cluster", WHOSE), ("topics", WHOSE)], time, folder)?;
-    Alerts::of_laptop(&prometheus).wait(Duration::ZERO)
+    check_dashboards(&prometheus, &[("cluster", SCOPE), ("topics", SCOPE)], duration, dir)?;
+    Alerts::without_operator(&prometheus).wait(Duration::ZERO)
 }
 
 /// The brokers of a cluster, called as the pods of a Cluster with this name would be.
 fn targets(cluster: &Cluster, name: &str) -> Vec<Target> {
     let target = |(id, address): (i32, SocketAddr)| {
         let pod = format!("{name}-{}", id - 1);
-        Target::new(address.to_string(), WHOSE[0], &pod).with("klamm.io/cluster", name)
+        Target::new(address.to_string(), SCOPE[0], &pod).with_label("klamm.io/cluster", name)
     };
-    cluster.http().into_iter().map(target).collect()
+    cluster.http_addresses().into_iter().map(target).collect()
 }
 
 /// What a page of metrics tells of a series, or of all with this name together; `None` if there is none.
@@ -92,23 +92,23 @@ pub fn sum(page: &str, series: &str) -> Option<f64> {
 ///
 /// # Errors
 /// With the panels that show nothing, the rules that come to nothing, and the targets that are down.
-pub fn look(
+pub fn check_dashboards(
     prometheus: &Prometheus,
     dashboards: &[(&str, [&str; 2])],
-    time: Duration,
-    folder: &Path,
+    duration: Duration,
+    dir: &Path,
 ) -> Result<()> {
-    std::fs::create_dir_all(folder)?;
+    std::fs::create_dir_all(dir)?;
     let now = SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs_f64();
-    let time = (now - time.as_secs_f64(), now);
-    let mut wrong = Vec::new();
-    for (name, whose) in dashboards {
-        let (title, panels) = panels::of(name)?;
-        let mut answered = Vec::new();
+    let duration = (now - duration.as_secs_f64(), now);
+    let mut problems = Vec::new();
+    for (name, scope) in dashboards {
+        let (title, panels) = panels::load(name)?;
+        let mut results = Vec::new();
         for panel in panels {
-            let answer = panel.ask(prometheus, *whose, time)?;
-            let is_empty =
-                !panels::has_data(&answer) || panel.only_falls_back(prometheus, *whose, time)?;
+            let result = panel.run_queries(prometheus, *scope, duration)?;
+            let is_empty = !panels::has_data(&result)
+                || panel.has_only_fallback(prometheus, *scope, duration)?;
             // The clusters of these runs may have no TLS listener, and have no share group or schema registry.
             let optional =
                 ["Time to certificate expiry", "Records in flight", "Pending dead letters"];
@@ -116,34 +116,34 @@ pub fn look(
                 && !optional.contains(&panel.title())
                 && !panel.title().starts_with("Schema")
             {
-                wrong.push(format!("{title}: {} shows nothing", panel.title()));
+                problems.push(format!("{title}: {} shows nothing", panel.title()));
             }
-            answered.push((panel, answer));
+            results.push((panel, result));
         }
-        let file = folder.join(format!("{name}.html"));
-        std::fs::write(&file, page::html(&title, &answered, time))?;
-        let picture = page::picture(&file, page::height(&answered))?;
-        println!("{title}: {} panels, {}", answered.len(), picture.unwrap_or(file).display());
+        let file = dir.join(format!("{name}.html"));
+        std::fs::write(&file, page::html(&title, &results, duration))?;
+        let screenshot = page::screenshot(&file, page::height(&results))?;
+        println!("{title}: {} panels, {}", results.len(), screenshot.unwrap_or(file).display());
     }
-    wrong.extend(rules(prometheus)?);
-    ensure!(wrong.is_empty(), "{}", wrong.join("\n"));
+    problems.extend(check_rules(prometheus)?);
+    ensure!(problems.is_empty(), "{}", problems.join("\n"));
     Ok(())
 }
 
 /// What is wrong with rules and targets.
-fn rules(prometheus: &Prometheus) -> Result<Vec<String>> {
-    let mut wrong = Vec::new();
-    for name in prometheus::declared("record")? {
-        if prometheus.now(&name)?.is_empty() && name != "klamm:restarting:max" {
-            wrong.push(format!("{name} records nothing"));
+fn check_rules(prometheus: &Prometheus) -> Result<Vec<String>> {
+    let mut problems = Vec::new();
+    for name in prometheus::rule_names("record")? {
+        if prometheus.query_instant(&name)?.is_empty() && name != "klamm:restarting:max" {
+            problems.push(format!("{name} records nothing"));
         }
     }
     let failures = "sum(prometheus_rule_evaluation_failures_total) > 0";
-    if !prometheus.now(failures)?.is_empty() {
-        wrong.push("a rule cannot be carried out".to_owned());
+    if !prometheus.query_instant(failures)?.is_empty() {
+        problems.push("a rule cannot be carried out".to_owned());
     }
-    for target in prometheus.now("up == 0")? {
-        wrong.push(format!("{:?} does not answer", target.metric));
+    for target in prometheus.query_instant("up == 0")? {
+        problems.push(format!("{:?} does not answer", target.metric));
     }
-    Ok(wrong)
+    Ok(problems)
 }

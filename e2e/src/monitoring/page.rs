@@ -8,7 +8,7 @@ use std::process::Command;
 
 use anyhow::Result;
 
-use super::panels::{Answer, Panel, named};
+use super::panels::{Panel, PanelResult, legend_name};
 use super::prometheus::Series;
 use crate::cache;
 
@@ -18,9 +18,9 @@ const BROWSER: &str = "chromium";
 const COLOURS: [&str; 8] =
     ["#3b74c2", "#e0902f", "#3d8b40", "#a352cc", "#d0443e", "#2aa5a0", "#8a6d3b", "#7a8290"];
 /// A unit of Grafana's grid, in pixels.
-const GRID: u32 = 30;
+const GRID_HEIGHT: u32 = 30;
 /// A column of it, with its gap.
-const COLUMN: f64 = 65.0;
+const COLUMN_WIDTH: f64 = 65.0;
 /// How high the inside of a chart is, and how wide its scale.
 const CHART: (f64, f64) = (170.0, 70.0);
 
@@ -34,31 +34,33 @@ h2{font-size:13px;margin:0 0 4px}\
 small{color:#555}small span{white-space:nowrap;margin-right:8px}td,th{text-align:left;padding:3px 18px 3px 0}";
 
 /// The page of a dashboard, whose charts go from one time to another, in seconds since 1970.
-pub(super) fn html(title: &str, panels: &[(Panel, Answer)], time: (f64, f64)) -> String {
+pub(super) fn html(title: &str, panels: &[(Panel, PanelResult)], time_range: (f64, f64)) -> String {
     let mut body = String::new();
-    for (panel, answer) in panels {
-        let at = |name: &str| panel.number(&format!("/gridPos/{name}")).unwrap_or(0.0);
-        let place = format!(
+    for (panel, result) in panels {
+        let grid_pos = |name: &str| panel.number(&format!("/gridPos/{name}")).unwrap_or(0.0);
+        let position = format!(
             "grid-column:{}/span {};grid-row:{}/span {}",
-            at("x") + 1.0,
-            at("w"),
-            at("y") + 1.0,
-            at("h")
+            grid_pos("x") + 1.0,
+            grid_pos("w"),
+            grid_pos("y") + 1.0,
+            grid_pos("h")
         );
-        let (class, more, inside) = match panel.text("/type") {
+        let (class, extra_style, content) = match panel.text("/type") {
             "row" => ("row", String::new(), String::new()),
             "stat" => {
-                let (colour, text) = tile(panel, answer);
-                ("tile", format!(";background:{colour}"), format!("<p>{}</p>", safe(&text)))
+                let (colour, text) = tile(panel, result);
+                ("tile", format!(";background:{colour}"), format!("<p>{}</p>", escape(&text)))
             }
-            "table" => ("table", String::new(), table(panel, answer)),
-            _ => ("chart", String::new(), chart(panel, answer, time)),
+            "table" => ("table", String::new(), table(panel, result)),
+            _ => ("chart", String::new(), chart(panel, result, time_range)),
         };
-        let (about, name) = (safe(panel.text("/description")), safe(panel.title()));
-        body += &format!(r#"<section class="{class}" style="{place}{more}" title="{about}">"#);
-        body += &format!("<h2>{name}</h2>{inside}</section>\n");
+        let (description, name) = (escape(panel.text("/description")), escape(panel.title()));
+        body += &format!(
+            r#"<section class="{class}" style="{position}{extra_style}" title="{description}">"#
+        );
+        body += &format!("<h2>{name}</h2>{content}</section>\n");
     }
-    let (title, style) = (safe(title), format!("{STYLE}main{{grid-auto-rows:{GRID}px}}"));
+    let (title, style) = (escape(title), format!("{STYLE}main{{grid-auto-rows:{GRID_HEIGHT}px}}"));
     let head = format!("<meta charset=\"utf-8\"><title>{title}</title><style>{style}</style>");
     format!("<!doctype html>{head}<h1>{title}</h1><main>\n{body}</main>\n")
 }
@@ -67,11 +69,11 @@ pub(super) fn html(title: &str, panels: &[(Panel, Answer)], time: (f64, f64)) ->
 ///
 /// # Errors
 /// When the browser fails.
-pub(super) fn picture(page: &Path, height: u32) -> Result<Option<PathBuf>> {
+pub(super) fn screenshot(page: &Path, height: u32) -> Result<Option<PathBuf>> {
     if cache::is_skipped("the pictures", &[BROWSER])? {
         return Ok(None);
     }
-    let (profile, picture) = (tempfile::tempdir()?, page.with_extension("png"));
+    let (profile, screenshot) = (tempfile::tempdir()?, page.with_extension("png"));
     let mut browser = Command::new(BROWSER);
     browser.args(["--headless", "--disable-gpu", "--disable-quic", "--no-first-run"]);
     browser.args(["--disable-background-networking", "--disable-component-update"]);
@@ -82,23 +84,23 @@ pub(super) fn picture(page: &Path, height: u32) -> Result<Option<PathBuf>> {
     }
     browser.arg(format!("--user-data-dir={}", profile.path().display()));
     browser.arg(format!("--window-size=1600,{height}"));
-    browser.arg(format!("--screenshot={}", picture.display()));
+    browser.arg(format!("--screenshot={}", screenshot.display()));
     cache::run(browser.arg(format!("file://{}", page.canonicalize()?.display())))?;
-    Ok(Some(picture))
+    Ok(Some(screenshot))
 }
 
 /// How high a page is, in pixels.
-pub(super) fn height(panels: &[(Panel, Answer)]) -> u32 {
-    let end = |(panel, _): &(Panel, Answer)| {
+pub(super) fn height(panels: &[(Panel, PanelResult)]) -> u32 {
+    let end = |(panel, _): &(Panel, PanelResult)| {
         panel.number("/gridPos/y").unwrap_or(0.0) + panel.number("/gridPos/h").unwrap_or(0.0)
     };
     // With the gaps, and what is above.
-    panels.iter().map(end).fold(0.0, f64::max) as u32 * (GRID + 6) + 80
+    panels.iter().map(end).fold(0.0, f64::max) as u32 * (GRID_HEIGHT + 6) + 80
 }
 
 /// Colour and text of a single number.
-fn tile(panel: &Panel, answer: &Answer) -> (String, String) {
-    let mut all = answer.iter().flat_map(|(_, series)| series).flat_map(Series::points);
+fn tile(panel: &Panel, result: &PanelResult) -> (String, String) {
+    let mut all = result.iter().flat_map(|(_, series)| series).flat_map(Series::points);
     let Some((_, value)) = all.next_back() else {
         return ("#999".to_owned(), "not known".to_owned());
     };
@@ -110,66 +112,75 @@ fn tile(panel: &Panel, answer: &Answer) -> (String, String) {
         Some("red") => "#d0443e",
         _ => "#3b74c2",
     };
-    let mut words = panel.list("/fieldConfig/defaults/mappings").iter().rev();
-    let word = words.find(|word| word["options"]["from"].as_f64().is_some_and(|it| value >= it));
-    let word = word.and_then(|word| word["options"]["result"]["text"].as_str());
-    let text = word.map_or_else(|| told(value, unit(panel)), str::to_owned);
+    let mut mappings = panel.list("/fieldConfig/defaults/mappings").iter().rev();
+    let mapped =
+        mappings.find(|mapped| mapped["options"]["from"].as_f64().is_some_and(|it| value >= it));
+    let mapped = mapped.and_then(|mapped| mapped["options"]["result"]["text"].as_str());
+    let text = mapped.map_or_else(|| format_value(value, unit(panel)), str::to_owned);
     (colour.to_owned(), text)
 }
 
-fn table(panel: &Panel, answer: &Answer) -> String {
-    let mut series: Vec<&Series> = answer.iter().flat_map(|(_, series)| series).collect();
-    let value = |of: &Series| of.points().last().map_or(0.0, |(_, value)| *value);
+fn table(panel: &Panel, result: &PanelResult) -> String {
+    let mut series: Vec<&Series> = result.iter().flat_map(|(_, series)| series).collect();
+    let value = |series_item: &Series| series_item.points().last().map_or(0.0, |(_, value)| *value);
     series.sort_by(|a, b| value(b).total_cmp(&value(a)));
     let heading = panel.text("/transformations/0/options/renameByName/Value");
     let names = series.first().into_iter().flat_map(|it| it.metric.keys());
     let mut html = "<table><tr>".to_owned();
-    html.extend(names.map(|name| format!("<th>{}</th>", safe(name))));
-    html += &format!("<th>{}</th></tr>", safe(heading));
-    for one in series {
-        let cells = one.metric.values().map(|value| format!("<td>{}</td>", safe(value)));
-        let value = if heading.is_empty() { String::new() } else { told(value(one), unit(panel)) };
+    html.extend(names.map(|name| format!("<th>{}</th>", escape(name))));
+    html += &format!("<th>{}</th></tr>", escape(heading));
+    for row in series {
+        let cells = row.metric.values().map(|value| format!("<td>{}</td>", escape(value)));
+        let value =
+            if heading.is_empty() { String::new() } else { format_value(value(row), unit(panel)) };
         html += &format!("<tr>{}<td>{value}</td></tr>", cells.collect::<String>());
     }
     html + "</table>"
 }
 
-fn chart(panel: &Panel, answer: &Answer, (start, end): (f64, f64)) -> String {
-    let lines: Vec<(String, Vec<(f64, f64)>)> = answer
+fn chart(panel: &Panel, result: &PanelResult, (start, end): (f64, f64)) -> String {
+    let lines: Vec<(String, Vec<(f64, f64)>)> = result
         .iter()
-        .flat_map(|(legend, all)| all.iter().map(move |it| (named(legend, it), it.points())))
+        .flat_map(|(legend, all)| all.iter().map(move |it| (legend_name(legend, it), it.points())))
         .filter(|(_, points)| !points.is_empty())
         .collect();
-    let most = lines.iter().flat_map(|(_, points)| points).map(|(_, it)| *it).fold(0.0, f64::max);
-    let top = round_above(most);
+    let max = lines.iter().flat_map(|(_, points)| points).map(|(_, it)| *it).fold(0.0, f64::max);
+    let top = axis_max(max);
     let (height, left) = CHART;
-    let width = panel.number("/gridPos/w").unwrap_or(0.0) * COLUMN - left - 24.0;
+    let width = panel.number("/gridPos/w").unwrap_or(0.0) * COLUMN_WIDTH - left - 24.0;
     let view = format!("-{left} -10 {} {}", width + left, height + 30.0);
     let mut svg = format!(r#"<svg viewBox="{view}" text-anchor="end">"#);
-    for share in [0.0, 0.5, 1.0] {
-        let (y, value) = (height * (1.0 - share), told(top * share, unit(panel)));
+    for fraction in [0.0, 0.5, 1.0] {
+        let (y, value) = (height * (1.0 - fraction), format_value(top * fraction, unit(panel)));
         svg += &format!(r##"<path d="M0 {y}H{width}" stroke="#e4e4e4"/>"##);
         svg += &format!(r#"<text x="-6" y="{y}" dy="4">{value}</text>"#);
     }
-    let ago = told((end - start).round(), "s");
+    let ago = format_value((end - start).round(), "s");
     svg += &format!(r#"<text y="{height}" dy="14" text-anchor="start">{ago} ago</text>"#);
     svg += &format!(r#"<text x="{width}" y="{height}" dy="14">now</text>"#);
-    let place = |(at, value): &(f64, f64)| {
-        format!("{:.1},{:.1}", (at - start) / (end - start) * width, height - value / top * height)
+    let coordinates = |(timestamp, value): &(f64, f64)| {
+        format!(
+            "{:.1},{:.1}",
+            (timestamp - start) / (end - start) * width,
+            height - value / top * height
+        )
     };
     let mut names = Vec::new();
     for ((name, points), colour) in lines.iter().zip(COLOURS.iter().cycle()) {
-        let places = points.iter().map(place).collect::<Vec<_>>().join(" ");
+        let polyline = points.iter().map(coordinates).collect::<Vec<_>>().join(" ");
         svg += &format!(
-            r#"<polyline points="{places}" fill="none" stroke="{colour}" stroke-width="1.5"/>"#
+            r#"<polyline points="{polyline}" fill="none" stroke="{colour}" stroke-width="1.5"/>"#
         );
-        names.push(format!(r#"<span><b style="color:{colour}">&#9632;</b> {}</span>"#, safe(name)));
+        names.push(format!(
+            r#"<span><b style="color:{colour}">&#9632;</b> {}</span>"#,
+            escape(name)
+        ));
     }
     format!("{svg}</svg><small>{}</small>", names.join(" "))
 }
 
 /// Where a scale ends that has room for this value, and a round middle.
-fn round_above(value: f64) -> f64 {
+fn axis_max(value: f64) -> f64 {
     let value = if value > 0.0 { value } else { 1.0 };
     let step = 2.0 * 10_f64.powf(value.log10().floor());
     ((value / step).floor() + 1.0) * step
@@ -180,31 +191,31 @@ fn unit(panel: &Panel) -> &str {
 }
 
 /// A value in Grafana's unit, as a person reads it.
-fn told(value: f64, unit: &str) -> String {
+fn format_value(value: f64, unit: &str) -> String {
     let scaled = |value: f64, step: f64, names: [&str; 5]| {
         let (mut value, mut names) = (value, names.into_iter());
         while value.abs() >= step && names.len() > 1 {
             value /= step;
             names.next();
         }
-        format!("{} {}", short(value), names.next().unwrap_or_default())
+        format!("{} {}", format_number(value), names.next().unwrap_or_default())
     };
     match unit {
-        "percentunit" => format!("{} %", short(value * 100.0)),
+        "percentunit" => format!("{} %", format_number(value * 100.0)),
         "bytes" => scaled(value, 1024.0, ["B", "KiB", "MiB", "GiB", "TiB"]),
         "Bps" => scaled(value, 1000.0, ["B/s", "kB/s", "MB/s", "GB/s", "TB/s"]),
-        "reqps" | "cps" | "ops" => format!("{} /s", short(value)),
+        "reqps" | "cps" | "ops" => format!("{} /s", format_number(value)),
         "currencyUSD" => format!("$ {value:.2}"),
-        "s" if value < 1.0 => format!("{} ms", short(value * 1000.0)),
-        "s" if value >= 86_400.0 => format!("{} days", short(value / 86_400.0)),
-        "s" if value >= 120.0 => format!("{} min", short(value / 60.0)),
-        "s" => format!("{} s", short(value)),
+        "s" if value < 1.0 => format!("{} ms", format_number(value * 1000.0)),
+        "s" if value >= 86_400.0 => format!("{} days", format_number(value / 86_400.0)),
+        "s" if value >= 120.0 => format!("{} min", format_number(value / 60.0)),
+        "s" => format!("{} s", format_number(value)),
         _ => scaled(value, 1000.0, ["", "K", "M", "G", "T"]).trim_end().to_owned(),
     }
 }
 
 /// With three digits that say something.
-fn short(value: f64) -> String {
+fn format_number(value: f64) -> String {
     match value.abs() {
         size if size >= 100.0 || value.fract() == 0.0 => format!("{value:.0}"),
         size if size >= 10.0 => format!("{value:.1}"),
@@ -212,17 +223,17 @@ fn short(value: f64) -> String {
     }
 }
 
-fn safe(text: &str) -> String {
+fn escape(text: &str) -> String {
     text.replace('&', "&amp;").replace('<', "&lt;").replace('"', "&quot;")
 }
 
 #[cfg(test)]
 mod tests {
-    use super::told;
+    use super::format_value;
 
     #[test]
-    fn values_are_told_as_people_read_them() {
-        for (value, unit, wanted) in [
+    fn values_are_formatted_with_their_unit() {
+        for (value, unit, expected) in [
             (0.0, "short", "0"),
             (12_345.0, "short", "12.3 K"),
             (0.123, "percentunit", "12.3 %"),
@@ -231,7 +242,7 @@ mod tests {
             (90.0, "s", "90 s"),
             (172_800.0, "s", "2 days"),
         ] {
-            assert_eq!(told(value, unit), wanted);
+            assert_eq!(format_value(value, unit), expected);
         }
     }
 }

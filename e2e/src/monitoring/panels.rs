@@ -14,18 +14,18 @@ const DASHBOARDS: &str =
 pub(super) struct Panel(Value);
 
 /// What Prometheus says to a panel: to each query, what its series are called, and these.
-pub(super) type Answer = Vec<(String, Vec<Series>)>;
+pub(super) type PanelResult = Vec<(String, Vec<Series>)>;
 
 /// What a dashboard shows, from top to bottom.
 ///
 /// # Errors
 /// When there is no such dashboard.
-pub(super) fn of(dashboard: &str) -> Result<(String, Vec<Panel>)> {
+pub(super) fn load(dashboard: &str) -> Result<(String, Vec<Panel>)> {
     let path = Path::new(DASHBOARDS).join(format!("{dashboard}.json"));
     let text = std::fs::read_to_string(&path).with_context(|| path.display().to_string())?;
-    let mut read: Value = serde_json::from_str(&text)?;
-    let panels = read["panels"].as_array_mut().map(std::mem::take).unwrap_or_default();
-    let title = read["title"].as_str().unwrap_or_default().to_owned();
+    let mut json: Value = serde_json::from_str(&text)?;
+    let panels = json["panels"].as_array_mut().map(std::mem::take).unwrap_or_default();
+    let title = json["title"].as_str().unwrap_or_default().to_owned();
     Ok((title, panels.into_iter().map(Panel).collect()))
 }
 
@@ -55,23 +55,23 @@ impl Panel {
     ///
     /// # Errors
     /// When a query is wrong.
-    pub(super) fn ask(
+    pub(super) fn run_queries(
         &self,
         prometheus: &Prometheus,
-        whose: [&str; 2],
-        time: (f64, f64),
-    ) -> Result<Answer> {
-        let answer = |target: &Value| -> Result<(String, Vec<Series>)> {
-            let query = query(target, whose);
+        scope: [&str; 2],
+        time_range: (f64, f64),
+    ) -> Result<PanelResult> {
+        let run_query = |target: &Value| -> Result<(String, Vec<Series>)> {
+            let query = query(target, scope);
             let series = if self.text("/type") == "timeseries" {
-                prometheus.between(time, &query)
+                prometheus.query_range(time_range, &query)
             } else {
-                prometheus.now(&query)
+                prometheus.query_instant(&query)
             };
             let legend = target["legendFormat"].as_str().unwrap_or_default().to_owned();
             Ok((legend, series.with_context(|| self.title().to_owned())?))
         };
-        self.list("/targets").iter().map(answer).collect()
+        self.list("/targets").iter().map(run_query).collect()
     }
 
     /// Whether it had nothing in all this time but the number that stands where there are no data. The count of alerts is
@@ -79,16 +79,16 @@ impl Panel {
     ///
     /// # Errors
     /// As [`Self::ask`].
-    pub(super) fn only_falls_back(
+    pub(super) fn has_only_fallback(
         &self,
         prometheus: &Prometheus,
-        whose: [&str; 2],
-        time: (f64, f64),
+        scope: [&str; 2],
+        time_range: (f64, f64),
     ) -> Result<bool> {
-        for query in self.list("/targets").iter().map(|target| query(target, whose)) {
-            if let Some((own, _)) = query.rsplit_once("or vector(")
-                && !own.contains("ALERTS")
-                && prometheus.between(time, own)?.is_empty()
+        for query in self.list("/targets").iter().map(|target| query(target, scope)) {
+            if let Some((main_query, _)) = query.rsplit_once("or vector(")
+                && !main_query.contains("ALERTS")
+                && prometheus.query_range(time_range, main_query)?.is_empty()
             {
                 return Ok(true);
             }
@@ -110,7 +110,7 @@ fn query(target: &Value, [namespace, cluster]: [&str; 2]) -> String {
 }
 
 /// What a series is called where the legend reads `broker {{broker}}`.
-pub(super) fn named(legend: &str, series: &Series) -> String {
+pub(super) fn legend_name(legend: &str, series: &Series) -> String {
     let fill = |name: String, (label, value): (&String, &String)| {
         name.replace(&format!("{{{{{label}}}}}"), value)
     };
@@ -118,6 +118,6 @@ pub(super) fn named(legend: &str, series: &Series) -> String {
 }
 
 /// Whether somebody looking at the panel would see something.
-pub(super) fn has_data(answer: &Answer) -> bool {
-    answer.iter().all(|(_, series)| series.iter().any(|series| !series.points().is_empty()))
+pub(super) fn has_data(result: &PanelResult) -> bool {
+    result.iter().all(|(_, series)| series.iter().any(|series| !series.points().is_empty()))
 }

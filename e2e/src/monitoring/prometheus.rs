@@ -12,8 +12,8 @@ use serde_json::json;
 use tempfile::TempDir;
 
 use crate::cache;
-use crate::kube::Site;
-use crate::process::{Process, around, until, until_each};
+use crate::kube::Environment;
+use crate::process::{Process, wait_until, wait_until_every, wrap_command};
 use crate::server::free_port;
 
 /// What it needs to be built.
@@ -27,14 +27,14 @@ const PACKAGES: [&str; 2] = [
 const RULES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../charts/klamm-operator/rules");
 const FILES: [&str; 2] = ["brokers.yaml", "operator.yaml"];
 /// Where people are told how a Prometheus finds pods.
-const PAGE: &str = include_str!("../../../docs/operations/monitor.md");
-const READY_LIMIT: Duration = Duration::from_secs(30);
+const MONITORING_DOC: &str = include_str!("../../../docs/operations/monitor.md");
+const READY_TIMEOUT: Duration = Duration::from_secs(30);
 /// How often it reads metrics and looks at its rules: a minute is to be enough for all.
-const EVERY: &str = "2s";
+const SCRAPE_INTERVAL: &str = "2s";
 
 /// Alerts that no trial can wait for, and their times with minutes for hours. The last one needs a fault in the operator
 /// to come to its own. What they do with their own times, the rules' tests show.
-const HASTENED: [(&str, &[(&str, &str)]); 3] = [
+const ACCELERATED: [(&str, &[(&str, &str)]); 3] = [
     ("KlammStorageFillsUp", &[("6h", "6m"), ("1h", "1m"), ("24 * 3600", "24 * 60")]),
     ("KlammChangeStuck", &[("6h", "6m")]),
     ("KlammReconcileStuck", &[("900", "15")]),
@@ -46,7 +46,7 @@ pub enum Rules {
     /// The chart's.
     AsShipped,
     /// The same, but that three of them go sixty times as fast.
-    Hastened,
+    Accelerated,
 }
 
 impl Rules {
@@ -54,10 +54,11 @@ impl Rules {
     fn file(self, name: &str) -> Result<String> {
         let text = std::fs::read_to_string(format!("{RULES}/{name}")).context(RULES)?;
         let rules = text.split_inclusive("- alert: ").map(|rule| {
-            let own = HASTENED
+            let replacements = ACCELERATED
                 .iter()
-                .filter(|(name, _)| self == Self::Hastened && rule.starts_with(name));
-            own.flat_map(|(_, times)| *times)
+                .filter(|(name, _)| self == Self::Accelerated && rule.starts_with(name));
+            replacements
+                .flat_map(|(_, times)| *times)
                 .fold(rule.to_owned(), |rule, (slow, fast)| rule.replace(slow, fast))
         });
         Ok(rules.collect())
@@ -75,11 +76,13 @@ pub struct Target {
 impl Target {
     /// A pod in a namespace.
     pub fn new(address: String, namespace: &str, pod: &str) -> Self {
-        Self { address, labels: BTreeMap::new() }.with("namespace", namespace).with("pod", pod)
+        Self { address, labels: BTreeMap::new() }
+            .with_label("namespace", namespace)
+            .with_label("pod", pod)
     }
 
     /// With a label of the pod, called as Prometheus' operator calls it.
-    pub fn with(mut self, label: &str, value: &str) -> Self {
+    pub fn with_label(mut self, label: &str, value: &str) -> Self {
         self.labels.insert(label.replace(['.', '/'], "_"), value.to_owned());
         self
     }
@@ -87,7 +90,7 @@ impl Target {
 
 /// The server. It ends when this is dropped.
 pub struct Prometheus {
-    _folder: TempDir,
+    _dir: TempDir,
     tools: PathBuf,
     prefix: Vec<OsString>,
     url: String,
@@ -98,7 +101,7 @@ pub struct Prometheus {
 ///
 /// # Errors
 /// When there are no rules.
-pub(super) fn declared(kind: &str) -> Result<Vec<String>> {
+pub(super) fn rule_names(kind: &str) -> Result<Vec<String>> {
     let text = Rules::AsShipped.file("brokers.yaml")?;
     let names = text.lines().filter_map(|line| line.trim().strip_prefix(&format!("- {kind}: ")));
     Ok(names.map(str::to_owned).collect())
@@ -120,7 +123,8 @@ impl Series {
     /// When in seconds since 1970, and what; without those that are no number.
     pub(super) fn points(&self) -> Vec<(f64, f64)> {
         let all = self.value.iter().chain(&self.values);
-        let points = all.filter_map(|(at, value)| Some((*at, value.parse::<f64>().ok()?)));
+        let points =
+            all.filter_map(|(timestamp, value)| Some((*timestamp, value.parse::<f64>().ok()?)));
         points.filter(|(_, value)| value.is_finite()).collect()
     }
 }
@@ -132,11 +136,11 @@ impl Prometheus {
     /// When it cannot be fetched or built.
     pub fn build() -> Result<PathBuf> {
         let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("prometheus");
-        cache::built("prometheus", &source, |folder| {
+        cache::build_cached("prometheus", &source, |dir| {
             let mut go = Command::new("go");
             go.env("CGO_ENABLED", "0").env("GOWORK", "off").env("GOFLAGS", "-mod=readonly");
             go.args(["build", "-trimpath", "-buildvcs=false", "-ldflags", "-s -w", "-o", "./"]);
-            cache::run(go.args(PACKAGES).current_dir(folder)).map(drop)
+            cache::run(go.args(PACKAGES).current_dir(dir)).map(drop)
         })
     }
 
@@ -146,11 +150,11 @@ impl Prometheus {
     /// With its words, if a rule is wrong or an alert does not do what its test says.
     pub fn check_rules() -> Result<()> {
         let promtool = Self::build()?.join("promtool");
-        for (what, names) in
+        for (subcommand, names) in
             [("check", FILES), ("test", ["brokers_test.yaml", "operator_test.yaml"])]
         {
             let mut command = Command::new(&promtool);
-            cache::run(command.args([what, "rules"]).args(names).current_dir(RULES))?;
+            cache::run(command.args([subcommand, "rules"]).args(names).current_dir(RULES))?;
         }
         Ok(())
     }
@@ -171,53 +175,60 @@ impl Prometheus {
     ///
     /// # Errors
     /// As [`Self::start`].
-    pub fn discovering(site: &Site, rules: Rules) -> Result<Self> {
-        let job =
-            PAGE.split("scrape_configs:\n").nth(1).and_then(|rest| rest.split_once("rule_files:"));
+    pub fn start_with_discovery(env: &Environment, rules: Rules) -> Result<Self> {
+        let job = MONITORING_DOC
+            .split("scrape_configs:\n")
+            .nth(1)
+            .and_then(|rest| rest.split_once("rule_files:"));
         let (job, _) = job.context("the page has a job")?;
-        let kubeconfig = cache::run(site.command("printenv").arg("KUBECONFIG"))?;
-        let from_outside = format!("role: pod, kubeconfig_file: {}", json!(kubeconfig.trim()));
-        Self::with_job(site.prefix(), &job.replace("role: pod", &from_outside), rules)
+        let kubeconfig = cache::run(env.command("printenv").arg("KUBECONFIG"))?;
+        let with_kubeconfig = format!("role: pod, kubeconfig_file: {}", json!(kubeconfig.trim()));
+        Self::with_job(env.prefix(), &job.replace("role: pod", &with_kubeconfig), rules)
     }
 
     /// Starts it with this item of `scrape_configs`.
     fn with_job(prefix: &[OsString], job: &str, rules: Rules) -> Result<Self> {
-        let (folder, tools) =
+        let (dir, tools) =
             (tempfile::Builder::new().prefix("klamm-prometheus-").tempdir()?, Self::build()?);
         let address = format!("127.0.0.1:{}", free_port()?);
-        let own = json!({ "job_name": "prometheus", "static_configs": [{ "targets": [address] }] });
+        let self_job =
+            json!({ "job_name": "prometheus", "static_configs": [{ "targets": [address] }] });
         let global = json!({
-            "scrape_interval": EVERY, "scrape_timeout": EVERY, "evaluation_interval": EVERY,
+            "scrape_interval": SCRAPE_INTERVAL, "scrape_timeout": SCRAPE_INTERVAL, "evaluation_interval": SCRAPE_INTERVAL,
         });
         for name in FILES {
-            std::fs::write(folder.path().join(name), rules.file(name)?)?;
+            std::fs::write(dir.path().join(name), rules.file(name)?)?;
         }
-        let config =
-            format!("global: {global}\nrule_files: {FILES:?}\nscrape_configs:\n{job}  - {own}\n");
-        let file = folder.path().join("prometheus.yml");
+        let config = format!(
+            "global: {global}\nrule_files: {FILES:?}\nscrape_configs:\n{job}  - {self_job}\n"
+        );
+        let file = dir.path().join("prometheus.yml");
         std::fs::write(&file, config)?;
         let mut command = Command::new(tools.join("prometheus"));
-        command.arg("--config.file").arg(&file).arg("--storage.tsdb.path").arg(folder.path());
+        command.arg("--config.file").arg(&file).arg("--storage.tsdb.path").arg(dir.path());
         command.args(["--web.listen-address", &address, "--log.level", "warn"]);
-        let process = Process::start("prometheus", &mut around(prefix, &command), |_| None)?;
+        let process = Process::start("prometheus", &mut wrap_command(prefix, &command), |_| None)?;
         let url = format!("http://{address}");
-        let mut this = Self { _folder: folder, tools, prefix: prefix.to_vec(), url, process };
-        let ready = until("Prometheus answers", READY_LIMIT, || {
-            ensure!(this.process.is_running()?, "it ended at once");
-            Ok(this.now("vector(1)").ok().map(drop))
+        let mut prometheus = Self { _dir: dir, tools, prefix: prefix.to_vec(), url, process };
+        let ready = wait_until("Prometheus answers", READY_TIMEOUT, || {
+            ensure!(prometheus.process.is_running()?, "it ended at once");
+            Ok(prometheus.query_instant("vector(1)").ok().map(drop))
         });
-        ready.with_context(|| this.process.notes())?;
-        Ok(this)
+        ready.with_context(|| prometheus.process.recent_output())?;
+        Ok(prometheus)
     }
 
     /// Waits until so many brokers and operators answer it.
     ///
     /// # Errors
     /// When they do not in time.
-    pub fn until_it_sees(&self, count: usize) -> Result<()> {
-        until_each(Duration::from_secs(1), &format!("{count} targets are up"), READY_LIMIT, || {
-            Ok((self.now("up{job=\"klamm\"} == 1")?.len() == count).then_some(()))
-        })
+    pub fn wait_for_targets(&self, count: usize) -> Result<()> {
+        wait_until_every(
+            Duration::from_secs(1),
+            &format!("{count} targets are up"),
+            READY_TIMEOUT,
+            || Ok((self.query_instant("up{job=\"klamm\"} == 1")?.len() == count).then_some(())),
+        )
     }
 
     /// The one number that a query gives now.
@@ -225,7 +236,7 @@ impl Prometheus {
     /// # Errors
     /// When it is wrong, or gives none, or several.
     pub fn value(&self, query: &str) -> Result<f64> {
-        match self.now(query)?.iter().flat_map(Series::points).collect::<Vec<_>>()[..] {
+        match self.query_instant(query)?.iter().flat_map(Series::points).collect::<Vec<_>>()[..] {
             [(_, value)] => Ok(value),
             ref others => bail!("{query} gives {} numbers", others.len()),
         }
@@ -235,27 +246,27 @@ impl Prometheus {
     ///
     /// # Errors
     /// When it is wrong.
-    pub(super) fn now(&self, query: &str) -> Result<Vec<Series>> {
-        self.ask("instant", &[], query)
+    pub(super) fn query_instant(&self, query: &str) -> Result<Vec<Series>> {
+        self.run_query("instant", &[], query)
     }
 
     /// What it gave in this time, both ends in seconds since 1970.
     ///
     /// # Errors
     /// When it is wrong.
-    pub(super) fn between(&self, (start, end): (f64, f64), query: &str) -> Result<Vec<Series>> {
+    pub(super) fn query_range(&self, (start, end): (f64, f64), query: &str) -> Result<Vec<Series>> {
         // As Grafana does: no more points than a chart has room for.
         let step = format!("--step={:.0}s", ((end - start) / 200.0).max(2.0));
-        let ends = [format!("--start={start}"), format!("--end={end}"), step];
-        self.ask("range", &ends, query)
+        let range_args = [format!("--start={start}"), format!("--end={end}"), step];
+        self.run_query("range", &range_args, query)
     }
 
-    fn ask(&self, how: &str, options: &[String], query: &str) -> Result<Vec<Series>> {
+    fn run_query(&self, mode: &str, options: &[String], query: &str) -> Result<Vec<Series>> {
         let mut command = Command::new(self.tools.join("promtool"));
-        command.args(["query", how, "--format=json"]).args(options).arg(&self.url).arg(query);
-        let said = cache::run(&mut around(&self.prefix, &command))?;
+        command.args(["query", mode, "--format=json"]).args(options).arg(&self.url).arg(query);
+        let output = cache::run(&mut wrap_command(&self.prefix, &command))?;
         let series: Option<Vec<Series>> =
-            serde_json::from_str(&said).with_context(|| format!("{query}: {said}"))?;
+            serde_json::from_str(&output).with_context(|| format!("{query}: {output}"))?;
         Ok(series.unwrap_or_default())
     }
 }

@@ -5,10 +5,10 @@ use std::ops::Range;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use world::simulated::Random;
+use world::simulated::SeededRng;
 
 use crate::cluster::Cluster;
-use crate::network::Cut;
+use crate::network::Isolation;
 use crate::volume::Volume;
 
 /// How long to wait before the next thing is done or undone.
@@ -24,11 +24,11 @@ pub enum Fault {
     /// Asked to stop (SIGTERM).
     Stop,
     /// SIGSTOP, then SIGCONT.
-    Halt,
+    Pause,
     /// Cut off.
-    Cut(Cut),
+    Isolate(Isolation),
     /// Cut off from the others, not from clients; killed before that ends.
-    Severed,
+    IsolateThenKill,
     /// Its connections to the others are late.
     Delay,
     /// No room on its disk.
@@ -41,12 +41,12 @@ pub enum Fault {
 pub const ALL: [Fault; 11] = [
     Fault::Kill,
     Fault::Stop,
-    Fault::Halt,
-    Fault::Cut(Cut::All),
-    Fault::Cut(Cut::Peers),
-    Fault::Cut(Cut::FromPeers),
-    Fault::Cut(Cut::ToPeers),
-    Fault::Severed,
+    Fault::Pause,
+    Fault::Isolate(Isolation::All),
+    Fault::Isolate(Isolation::Peers),
+    Fault::Isolate(Isolation::FromPeers),
+    Fault::Isolate(Isolation::ToPeers),
+    Fault::IsolateThenKill,
     Fault::Delay,
     Fault::FullDisk,
     Fault::KillAll,
@@ -57,10 +57,10 @@ impl Fault {
     ///
     /// # Errors
     /// When there is none.
-    pub fn named(name: &str) -> Result<Self> {
+    pub fn from_name(name: &str) -> Result<Self> {
         let names = || ALL.map(Self::name).join(", ");
-        let found = ALL.into_iter().find(|fault| fault.name() == name);
-        found.with_context(|| format!("no fault {name}; there are {}", names()))
+        let matching = ALL.into_iter().find(|fault| fault.name() == name);
+        matching.with_context(|| format!("no fault {name}; there are {}", names()))
     }
 
     /// Its name in reports, and on the command line.
@@ -68,12 +68,12 @@ impl Fault {
         match self {
             Self::Kill => "kill",
             Self::Stop => "stop",
-            Self::Halt => "halt",
-            Self::Cut(Cut::All) => "cut",
-            Self::Cut(Cut::Peers) => "cut-peers",
-            Self::Cut(Cut::FromPeers) => "cut-from-peers",
-            Self::Cut(Cut::ToPeers) => "cut-to-peers",
-            Self::Severed => "severed",
+            Self::Pause => "halt",
+            Self::Isolate(Isolation::All) => "cut",
+            Self::Isolate(Isolation::Peers) => "cut-peers",
+            Self::Isolate(Isolation::FromPeers) => "cut-from-peers",
+            Self::Isolate(Isolation::ToPeers) => "cut-to-peers",
+            Self::IsolateThenKill => "severed",
             Self::Delay => "delay",
             Self::FullDisk => "full-disk",
             Self::KillAll => "kill-all",
@@ -83,23 +83,23 @@ impl Fault {
 
 /// Who does it.
 pub struct Nemesis {
-    random: Random,
-    may: Vec<Fault>,
+    rng: SeededRng,
+    enabled: Vec<Fault>,
     volumes: Vec<Volume>,
     /// What is being done to whom, in the order in which it began.
     active: Vec<(i32, Fault)>,
     /// How often each was done.
-    pub done: BTreeMap<String, u64>,
+    pub counts: BTreeMap<String, u64>,
     /// Faults yet to be done before one is done a second time.
-    hand: Vec<Fault>,
+    remaining: Vec<Fault>,
 }
 
 impl Nemesis {
     /// Faults of this kind, from this seed. Broker 1 is on the first of `volumes`, and so on.
-    pub fn new(seed: u64, may: &[Fault], volumes: Vec<Volume>) -> Self {
-        let random = Random::new(seed, &["nemesis"]);
-        let (may, active, hand) = (may.to_vec(), Vec::new(), Vec::new());
-        Self { random, may, volumes, active, done: BTreeMap::new(), hand }
+    pub fn new(seed: u64, enabled: &[Fault], volumes: Vec<Volume>) -> Self {
+        let rng = SeededRng::new(seed, &["nemesis"]);
+        let (enabled, active, remaining) = (enabled.to_vec(), Vec::new(), Vec::new());
+        Self { rng, enabled, volumes, active, counts: BTreeMap::new(), remaining }
     }
 
     /// Does or undoes one thing, if there is any that may be done. Gives how long to wait then.
@@ -107,26 +107,27 @@ impl Nemesis {
     /// # Errors
     /// When the system refuses.
     pub fn step(&mut self, cluster: &mut Cluster) -> Result<Duration> {
-        if self.may.is_empty() {
+        if self.enabled.is_empty() {
             return Ok(PAUSE.end);
         }
-        let whole: Vec<i32> = cluster.ids().into_iter().filter(|id| self.is_whole(*id)).collect();
+        let healthy: Vec<i32> =
+            cluster.ids().into_iter().filter(|id| self.is_healthy(*id)).collect();
         // One at a time for most of the time: with more, nothing is acknowledged.
-        let is_enough = match self.active.len() {
+        let should_heal = match self.active.len() {
             0 => false,
-            1 => !self.random.chance(1, 5),
+            1 => !self.rng.chance(1, 5),
             _ => true,
         };
-        if is_enough || whole.is_empty() {
+        if should_heal || healthy.is_empty() {
             self.undo_first(cluster)?;
         } else {
-            let victim = whole[self.random.index(whole.len())];
+            let victim = healthy[self.rng.index(healthy.len())];
             let fault = self.draw();
-            *self.done.entry(fault.name().to_owned()).or_default() += 1;
-            self.begin(cluster, victim, fault)
+            *self.counts.entry(fault.name().to_owned()).or_default() += 1;
+            self.inject(cluster, victim, fault)
                 .with_context(|| format!("{} of broker {victim}", fault.name()))?;
         }
-        Ok(self.random.duration(&PAUSE))
+        Ok(self.rng.duration(&PAUSE))
     }
 
     /// Undoes everything.
@@ -144,28 +145,28 @@ impl Nemesis {
     }
 
     /// Whether nothing is being done to this broker.
-    pub fn is_whole(&self, id: i32) -> bool {
+    pub fn is_healthy(&self, id: i32) -> bool {
         self.active.iter().all(|(victim, _)| *victim != id)
     }
 
     /// Each fault once, in some order, before one comes again.
     fn draw(&mut self) -> Fault {
-        if self.hand.is_empty() {
-            self.hand.clone_from(&self.may);
+        if self.remaining.is_empty() {
+            self.remaining.clone_from(&self.enabled);
         }
-        self.hand.swap_remove(self.random.index(self.hand.len()))
+        self.remaining.swap_remove(self.rng.index(self.remaining.len()))
     }
 
-    fn begin(&mut self, cluster: &mut Cluster, id: i32, fault: Fault) -> Result<()> {
+    fn inject(&mut self, cluster: &mut Cluster, id: i32, fault: Fault) -> Result<()> {
         match fault {
             Fault::Kill => cluster.kill(id).map(drop)?,
-            Fault::Stop => cluster.ask_to_stop(id).map(drop)?,
-            Fault::Halt => cluster.halt(id, true)?,
-            Fault::Cut(cut) => network(cluster)?.cut(id, cut)?,
-            Fault::Severed => network(cluster)?.cut(id, Cut::Peers)?,
+            Fault::Stop => cluster.terminate(id).map(drop)?,
+            Fault::Pause => cluster.set_paused(id, true)?,
+            Fault::Isolate(isolation) => network(cluster)?.isolate(id, isolation)?,
+            Fault::IsolateThenKill => network(cluster)?.isolate(id, Isolation::Peers)?,
             Fault::Delay => {
-                let delay = self.random.duration(&DELAY);
-                delayed(cluster, id, delay)?;
+                let delay = self.rng.duration(&DELAY);
+                set_delay(cluster, id, delay)?;
             }
             Fault::FullDisk => self.volume(id)?.fill()?,
             Fault::KillAll => return self.kill_all(cluster),
@@ -196,13 +197,13 @@ impl Nemesis {
         match fault {
             Fault::Kill | Fault::KillAll => cluster.start_broker(id),
             Fault::Stop => {
-                cluster.wait_for_end(id)?;
+                cluster.wait_for_exit(id)?;
                 cluster.start_broker(id)
             }
-            Fault::Halt => cluster.halt(id, false),
-            Fault::Cut(_) => network(cluster)?.heal(id),
-            Fault::Delay => delayed(cluster, id, Duration::ZERO),
-            Fault::Severed => {
+            Fault::Pause => cluster.set_paused(id, false),
+            Fault::Isolate(_) => network(cluster)?.heal(id),
+            Fault::Delay => set_delay(cluster, id, Duration::ZERO),
+            Fault::IsolateThenKill => {
                 cluster.kill(id)?;
                 network(cluster)?.heal(id)?;
                 self.active.push((id, Fault::Kill));
@@ -224,7 +225,7 @@ impl Nemesis {
     }
 }
 
-fn delayed(cluster: &mut Cluster, id: i32, delay: Duration) -> Result<()> {
+fn set_delay(cluster: &mut Cluster, id: i32, delay: Duration) -> Result<()> {
     cluster.network_mut().context("a delay needs a network of its own")?.delay(id, delay)
 }
 

@@ -5,7 +5,7 @@
 //! segments go to a store that is harmed as well (`store.rs`).
 
 pub mod checker;
-mod court;
+mod clients;
 pub mod faults;
 mod store;
 
@@ -16,12 +16,12 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result};
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::{Cluster, Machine, Product, Spec};
-use crate::history::Historian;
+use crate::cluster::{Cluster, ClusterSpec, Machine, Product};
+use crate::history::HistoryClient;
 use crate::network::Network;
 use crate::volume::Volume;
-use checker::{Breach, Verdict};
-pub(crate) use court::Court;
+use checker::{CheckReport, Violation};
+pub(crate) use clients::Clients;
 use faults::{Fault, Nemesis};
 use store::Store;
 pub use store::StoreFault;
@@ -32,7 +32,7 @@ const PARTITIONS: i32 = 12;
 /// How an outage of the store is called among faults.
 pub const OUTAGE: &str = "outage";
 /// How long it may take after one until records are taken again.
-const RETURN_LIMIT: Duration = Duration::from_secs(180);
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(180);
 /// A group is there at once: it would wait for more members longer than brokers are left alone.
 pub(crate) const SETTINGS: [&str; 2] =
     ["offsets.topic.num.partitions=3", "group.initial.rebalance.delay.ms=0"];
@@ -42,9 +42,9 @@ pub struct Plan {
     /// Where the faults come from.
     pub seed: u64,
     /// How long brokers are harmed.
-    pub length: Duration,
+    pub duration: Duration,
     /// Whether producers wait for all in sync; else for the leader alone, which loses records.
-    pub is_safe: bool,
+    pub acks_all: bool,
     /// What is done.
     pub faults: Vec<Fault>,
     /// What goes wrong with the store where old segments go; none is no store.
@@ -68,7 +68,8 @@ pub struct Outcome {
     #[serde(default)]
     pub pause_ms: u64,
     /// What was counted, and what is wrong.
-    pub verdict: Verdict,
+    #[serde(rename = "verdict")]
+    pub report: CheckReport,
 }
 
 impl Outcome {
@@ -78,8 +79,8 @@ impl Outcome {
     }
 
     /// Whether nothing is wrong.
-    pub fn is_fine(&self) -> bool {
-        self.verdict.breaches.is_empty()
+    pub fn passed(&self) -> bool {
+        self.report.violations.is_empty()
     }
 }
 
@@ -91,59 +92,60 @@ pub fn run(
     plan: &Plan,
     product: Product,
     mut network: Network,
-    folder: &Path,
+    dir: &Path,
     commit: &str,
 ) -> Result<(Outcome, Network)> {
     if plan.faults.contains(&Fault::Delay) {
         network.add_forwarders()?;
     }
-    let mount = |id| Volume::mount(&folder.join(format!("disk-{id}")));
+    let mount = |id| Volume::mount(&dir.join(format!("disk-{id}")));
     let volumes = (1..=3).map(mount).collect::<Result<Vec<_>>>()?;
-    let machine = |volume: &Volume| Machine { data: volume.data(), boot_id: None };
+    let machine = |volume: &Volume| Machine { data_dir: volume.data_dir(), boot_id: None };
     let machines = Some(volumes.iter().map(machine).collect());
     let mut settings = SETTINGS.map(str::to_owned).to_vec();
     let store = plan.store.map(|fault| Store::start(&network, fault)).transpose()?;
     if let Some(store) = &store {
-        settings.extend(store.settings(plan.length)?);
+        settings.extend(store.settings(plan.duration)?);
     }
-    let of_topic: &[(&str, &str)] = if store.is_some() { &store::TOPIC } else { &[] };
+    let topic_settings: &[(&str, &str)] =
+        if store.is_some() { &store::TOPIC_SETTINGS } else { &[] };
     let (network, prefix) = (Some(network), Vec::new());
-    let spec = Spec { count: 3, product, network, settings, prefix, machines };
+    let spec = ClusterSpec { count: 3, product, network, settings, prefix, machines };
     let mut cluster = Cluster::launch(spec)?;
-    cluster.create_topic_with(TOPIC, PARTITIONS, of_topic)?;
-    cluster.settle(TOPIC)?;
+    cluster.create_topic_with(TOPIC, PARTITIONS, topic_settings)?;
+    cluster.wait_until_in_sync(TOPIC)?;
 
-    let historian = Historian::new(cluster.bootstrap(), TOPIC, PARTITIONS)?;
-    let mut court = Court::convene(historian, Court::RATE, plan.is_safe)?;
+    let history_client = HistoryClient::new(cluster.bootstrap(), TOPIC, PARTITIONS)?;
+    let mut clients = Clients::start(history_client, Clients::RATE, plan.acks_all)?;
     let mut nemesis = Nemesis::new(plan.seed, &plan.faults, volumes);
     if let Some(store) = &store {
-        store.harm(plan.seed);
+        store.inject(plan.seed);
     }
-    harm(plan.length, &mut cluster, &mut nemesis, &mut court)?;
+    inject_faults(plan.duration, &mut cluster, &mut nemesis, &mut clients)?;
     if let Some(store) = &store {
         store.heal();
     }
-    let healed = Instant::now();
+    let healed_at = Instant::now();
     let mut converged = converge(&mut cluster, &mut nemesis);
     if plan.store == Some(StoreFault::Outage) {
-        nemesis.done.insert(OUTAGE.to_owned(), 1);
-        converged = converged.and_then(|()| court.wait_for_all(RETURN_LIMIT));
+        nemesis.counts.insert(OUTAGE.to_owned(), 1);
+        converged = converged.and_then(|()| clients.wait_for_acks(RECOVERY_TIMEOUT));
     }
     let converged_ms = match converged {
-        Ok(()) => Some(u64::try_from(healed.elapsed().as_millis())?),
+        Ok(()) => Some(u64::try_from(healed_at.elapsed().as_millis())?),
         Err(error) => {
-            court.tell(Breach::Stuck, format!("{error:#}"));
+            clients.report_violation(Violation::Stuck, format!("{error:#}"));
             None
         }
     };
     let outcome = Outcome {
         commit: commit.to_owned(),
         seed: plan.seed,
-        seconds: plan.length.as_secs(),
-        faults: std::mem::take(&mut nemesis.done),
+        seconds: plan.duration.as_secs(),
+        faults: std::mem::take(&mut nemesis.counts),
         converged_ms,
-        pause_ms: u64::try_from(court.longest_pause().as_millis())?,
-        verdict: court.adjourn(|| cluster.notes()),
+        pause_ms: u64::try_from(clients.longest_pause().as_millis())?,
+        report: clients.finish(|| cluster.recent_output()),
     };
     // Brokers before their disks.
     let network = cluster.into_network().context("the network was lent")?;
@@ -155,25 +157,25 @@ pub fn run(
 }
 
 /// Faults, one after the other.
-fn harm(
-    length: Duration,
+fn inject_faults(
+    duration: Duration,
     cluster: &mut Cluster,
     nemesis: &mut Nemesis,
-    court: &mut Court,
+    clients: &mut Clients,
 ) -> Result<()> {
-    let begun = Instant::now();
-    let mut next = begun + Duration::from_secs(2);
-    while begun.elapsed() < length {
-        court.listen();
+    let started_at = Instant::now();
+    let mut next = started_at + Duration::from_secs(2);
+    while started_at.elapsed() < duration {
+        clients.poll();
         for id in cluster.ids() {
-            if nemesis.is_whole(id) && !cluster.is_running(id)? {
-                let notes = cluster.notes();
-                court.tell(Breach::Died, format!("broker {id}\n{notes}"));
+            if nemesis.is_healthy(id) && !cluster.is_running(id)? {
+                let output = cluster.recent_output();
+                clients.report_violation(Violation::Died, format!("broker {id}\n{output}"));
                 cluster.start_broker(id)?;
             }
         }
         if Instant::now() >= next {
-            let pause = nemesis.step(cluster).with_context(|| cluster.notes())?;
+            let pause = nemesis.step(cluster).with_context(|| cluster.recent_output())?;
             next = Instant::now() + pause;
         }
     }
@@ -182,7 +184,7 @@ fn harm(
 
 fn converge(cluster: &mut Cluster, nemesis: &mut Nemesis) -> Result<()> {
     nemesis.heal(cluster)?;
-    cluster.settle(TOPIC)?;
-    cluster.settle(OFFSETS)?;
+    cluster.wait_until_in_sync(TOPIC)?;
+    cluster.wait_until_in_sync(OFFSETS)?;
     Ok(())
 }

@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use world::simulated::Random;
+use world::simulated::SeededRng;
 
 use crate::network::Network;
 use crate::s3::{Fault, OWNER, Proxy, S3Server};
@@ -13,12 +13,12 @@ use super::PARTITIONS;
 
 const BUCKET: &str = "tier";
 /// How late an answer is that is late.
-const LATE: Range<Duration> = Duration::from_millis(100)..Duration::from_secs(3);
+const DELAY: Range<Duration> = Duration::from_millis(100)..Duration::from_secs(3);
 /// So many bytes of logs have room on a disk per second of an outage: it is full before that ends, but not at once.
-const ROOM_PER_SECOND: u64 = 40_000;
+const LIMIT_BYTES_PER_SECOND: u64 = 40_000;
 
 /// Settings of a topic whose segments are soon there alone.
-pub(super) const TOPIC: [(&str, &str); 4] = [
+pub(super) const TOPIC_SETTINGS: [(&str, &str); 4] = [
     ("remote.storage.enable", "true"),
     ("klamm.remote.copy.max.lag.ms", "2000"),
     ("local.retention.bytes", "1"),
@@ -45,31 +45,34 @@ impl Store {
     /// Starts one that all in this network can reach.
     pub(super) fn start(network: &Network, fault: StoreFault) -> Result<Self> {
         let server = S3Server::start(&[BUCKET], false)?;
-        let proxy = Proxy::start(network.room(), server.address())?;
+        let proxy = Proxy::start(network.host_address(), server.address())?;
         Ok(Self { server, proxy, fault })
     }
 
     /// What brokers have to know, in a run of this length.
-    pub(super) fn settings(&self, length: Duration) -> Result<Vec<String>> {
+    pub(super) fn settings(&self, duration: Duration) -> Result<Vec<String>> {
         let mut settings = vec![
             format!("klamm.tier.bucket=s3://{BUCKET}"),
             format!("klamm.tier.endpoint={}", self.proxy.endpoint()),
-            format!("klamm.tier.credentials.dir={}", self.server.keys("keys", OWNER)?.display()),
+            format!(
+                "klamm.tier.credentials.dir={}",
+                self.server.write_credentials("keys", OWNER)?.display()
+            ),
             "klamm.tier.grace.ms=60000".to_owned(),
             "log.retention.check.interval.ms=5000".to_owned(),
         ];
         if self.fault == StoreFault::Outage {
-            let room = length.as_secs() * ROOM_PER_SECOND;
-            settings.push(format!("klamm.storage.limit.bytes={room}"));
+            let limit = duration.as_secs() * LIMIT_BYTES_PER_SECOND;
+            settings.push(format!("klamm.storage.limit.bytes={limit}"));
         }
         Ok(settings)
     }
 
     /// It begins to fail.
-    pub(super) fn harm(&self, seed: u64) {
-        let (fault, mut random) = (self.fault, Random::new(seed, &["bucket"]));
+    pub(super) fn inject(&self, seed: u64) {
+        let (fault, mut rng) = (self.fault, SeededRng::new(seed, &["bucket"]));
         self.proxy.inject(move |_| match fault {
-            StoreFault::Flaky => draw(&mut random),
+            StoreFault::Flaky => draw(&mut rng),
             StoreFault::Outage => Some(Fault::Status(503)),
         });
     }
@@ -81,20 +84,20 @@ impl Store {
 
     /// Makes sure that segments have come here: else the run would prove nothing.
     pub(super) fn check(&self) -> Result<()> {
-        let objects = self.server.objects(BUCKET)?;
+        let objects = self.server.object_count(BUCKET)?;
         ensure!(objects > usize::try_from(PARTITIONS)?, "the bucket has {objects} objects");
         Ok(())
     }
 }
 
-fn draw(random: &mut Random) -> Option<Fault> {
-    match random.index(60) {
+fn draw(rng: &mut SeededRng) -> Option<Fault> {
+    match rng.index(60) {
         0 => Some(Fault::Status(500)),
         1 => Some(Fault::Status(503)),
-        2 => Some(Fault::Slow(random.duration(&LATE))),
-        3 => Some(Fault::Cut),
-        4 => Some(Fault::Lost),
-        5 => Some(Fault::Stale),
+        2 => Some(Fault::Slow(rng.duration(&DELAY))),
+        3 => Some(Fault::TruncatedResponse),
+        4 => Some(Fault::LostResponse),
+        5 => Some(Fault::StaleList),
         _ => None,
     }
 }

@@ -10,21 +10,21 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use serde::{Deserialize, Serialize};
-use world::simulated::Random;
+use world::simulated::SeededRng;
 
-use crate::cluster::{Cluster, Machine, Product, Spec};
-use crate::history::Historian;
-use crate::nemesis::checker::{Breach, Verdict};
-use crate::nemesis::{self, Court};
+use crate::cluster::{Cluster, ClusterSpec, Machine, Product};
+use crate::history::HistoryClient;
+use crate::nemesis::checker::{CheckReport, Violation};
+use crate::nemesis::{self, Clients};
 use crate::network::Network;
-use mount::Mounted;
+use mount::MountedDisk;
 
 const TOPIC: &str = "journal";
 const PARTITIONS: i32 = 12;
 /// How long all is well between two losses.
-const CALM: Duration = Duration::from_secs(2);
+const SETTLE_TIME: Duration = Duration::from_secs(2);
 /// How long it may take until records are acknowledged again.
-const LIMIT: Duration = Duration::from_secs(60);
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// What happens when all brokers are killed at once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -51,9 +51,11 @@ pub struct Outcome {
     /// How often at most.
     pub rounds: u64,
     /// The longest time from the start of the brokers until a record was acknowledged, in milliseconds.
-    pub back_ms: u64,
+    #[serde(rename = "back_ms")]
+    pub recovery_ms: u64,
     /// What was counted, and what is wrong.
-    pub verdict: Verdict,
+    #[serde(rename = "verdict")]
+    pub report: CheckReport,
 }
 
 impl Loss {
@@ -86,39 +88,38 @@ impl Loss {
 
 /// The machines: a disk that can lose its power, and the file that says since when it is up.
 struct Machines {
-    disks: Vec<Mounted>,
+    disks: Vec<MountedDisk>,
     boot_ids: Vec<PathBuf>,
-    random: Random,
+    rng: SeededRng,
 }
 
 impl Machines {
-    fn set_up(folder: &Path, seed: u64) -> Result<(Self, Vec<Machine>)> {
+    fn set_up(dir: &Path, seed: u64) -> Result<(Self, Vec<Machine>)> {
         let mut machines = Vec::new();
-        let (disks, boot_ids, random) = (Vec::new(), Vec::new(), Random::new(seed, &["power"]));
-        let mut all = Self { disks, boot_ids, random };
+        let (disks, boot_ids, rng) = (Vec::new(), Vec::new(), SeededRng::new(seed, &["power"]));
+        let mut hosts = Self { disks, boot_ids, rng };
         for id in 1..=3 {
-            let (disk, boot_id) =
-                (folder.join(format!("disk-{id}")), folder.join(format!("boot-{id}")));
+            let (disk, boot_id) = (dir.join(format!("disk-{id}")), dir.join(format!("boot-{id}")));
             fs::create_dir(&disk)?;
-            all.disks.push(Mounted::at(&disk)?);
-            all.boot_ids.push(boot_id.clone());
-            all.boot(machines.len())?;
-            machines.push(Machine { data: disk.join("data"), boot_id: Some(boot_id) });
+            hosts.disks.push(MountedDisk::mount(&disk)?);
+            hosts.boot_ids.push(boot_id.clone());
+            hosts.boot(machines.len())?;
+            machines.push(Machine { data_dir: disk.join("data"), boot_id: Some(boot_id) });
         }
-        Ok((all, machines))
+        Ok((hosts, machines))
     }
 
     fn lose_power(&mut self, index: usize) {
-        self.disks[index].lose_power(&mut self.random);
+        self.disks[index].lose_power(&mut self.rng);
     }
 
     /// A new boot has a new id.
     fn boot(&mut self, index: usize) -> Result<()> {
-        Ok(fs::write(&self.boot_ids[index], format!("{:032x}\n", self.random.next_u64()))?)
+        Ok(fs::write(&self.boot_ids[index], format!("{:032x}\n", self.rng.next_u64()))?)
     }
 
-    fn suffer(&mut self, loss: Loss, round: u64) -> Result<()> {
-        let one = usize::try_from(round)? % self.disks.len();
+    fn inject(&mut self, loss: Loss, round: u64) -> Result<()> {
+        let victim = usize::try_from(round)? % self.disks.len();
         match loss {
             Loss::Processes => {}
             Loss::AllPower => {
@@ -128,10 +129,10 @@ impl Machines {
                 }
             }
             Loss::OnePower => {
-                self.lose_power(one);
-                self.boot(one)?;
+                self.lose_power(victim);
+                self.boot(victim)?;
             }
-            Loss::Unnoticed => self.lose_power(one),
+            Loss::Unnoticed => self.lose_power(victim),
         }
         Ok(())
     }
@@ -141,76 +142,80 @@ impl Machines {
 ///
 /// # Errors
 /// When the run itself fails; what brokers do wrong is in the outcome.
-pub fn run(loss: Loss, rounds: u64, seed: u64, folder: &Path, commit: &str) -> Result<Outcome> {
-    let (mut all, machines) = Machines::set_up(folder, seed)?;
-    let spec = Spec {
+pub fn run(loss: Loss, rounds: u64, seed: u64, dir: &Path, commit: &str) -> Result<Outcome> {
+    let (mut hosts, machines) = Machines::set_up(dir, seed)?;
+    let spec = ClusterSpec {
         count: 3,
         product: Product::klamm()?,
-        network: Some(Network::lay(&[1, 2, 3])?),
+        network: Some(Network::create(&[1, 2, 3])?),
         settings: loss.settings(),
         prefix: Vec::new(),
         machines: Some(machines),
     };
     let mut cluster = Cluster::launch(spec)?;
     cluster.create_topic_with(TOPIC, PARTITIONS, &[("klamm.durability", loss.durability())])?;
-    cluster.settle(TOPIC)?;
-    let historian = Historian::new(cluster.bootstrap(), TOPIC, PARTITIONS)?;
-    let mut court = Court::convene(historian, Court::RATE, true)?;
-    let mut back = Duration::ZERO;
+    cluster.wait_until_in_sync(TOPIC)?;
+    let history_client = HistoryClient::new(cluster.bootstrap(), TOPIC, PARTITIONS)?;
+    let mut clients = Clients::start(history_client, Clients::RATE, true)?;
+    let mut longest_recovery = Duration::ZERO;
     for round in 0..rounds {
-        listen_for(&mut court, CALM);
+        poll_for(&mut clients, SETTLE_TIME);
         for id in cluster.ids() {
             cluster.kill(id)?;
         }
-        all.suffer(loss, round)?;
-        match come_back(&mut cluster, &mut court) {
-            Ok(took) => back = back.max(took),
+        hosts.inject(loss, round)?;
+        match restart_all(&mut cluster, &mut clients) {
+            Ok(elapsed) => longest_recovery = longest_recovery.max(elapsed),
             Err(error) => {
-                court.tell(Breach::Stuck, format!("round {round}: {error:#}"));
+                clients.report_violation(Violation::Stuck, format!("round {round}: {error:#}"));
                 break;
             }
         }
-        if loss == Loss::Unnoticed && court.is_broken() {
+        if loss == Loss::Unnoticed && clients.has_violations() {
             break;
         }
     }
-    listen_for(&mut court, CALM);
+    poll_for(&mut clients, SETTLE_TIME);
     let outcome = Outcome {
         commit: commit.to_owned(),
         loss,
         rounds,
-        back_ms: u64::try_from(back.as_millis())?,
-        verdict: court.adjourn(|| cluster.notes()),
+        recovery_ms: u64::try_from(longest_recovery.as_millis())?,
+        report: clients.finish(|| cluster.recent_output()),
     };
     // Brokers before their disks.
     drop(cluster);
-    drop(all);
+    drop(hosts);
     Ok(outcome)
 }
 
-fn listen_for(court: &mut Court, time: Duration) {
-    let until = Instant::now() + time;
-    while Instant::now() < until {
-        court.listen();
+fn poll_for(clients: &mut Clients, duration: Duration) {
+    let deadline = Instant::now() + duration;
+    while Instant::now() < deadline {
+        clients.poll();
     }
 }
 
 /// Starts all brokers; gives how long it took until something was acknowledged.
-fn come_back(cluster: &mut Cluster, court: &mut Court) -> Result<Duration> {
+fn restart_all(cluster: &mut Cluster, clients: &mut Clients) -> Result<Duration> {
     // What was acknowledged before is heard by now.
-    listen_for(court, CALM / 4);
-    let (before, begun) = (court.acked(), Instant::now());
+    poll_for(clients, SETTLE_TIME / 4);
+    let (before, started_at) = (clients.acked(), Instant::now());
     for id in cluster.ids() {
         cluster.start_broker(id)?;
     }
-    while court.acked() == before {
-        court.listen();
-        anyhow::ensure!(begun.elapsed() < LIMIT, "nothing is acknowledged\n{}", cluster.notes());
+    while clients.acked() == before {
+        clients.poll();
+        anyhow::ensure!(
+            started_at.elapsed() < RECOVERY_TIMEOUT,
+            "nothing is acknowledged\n{}",
+            cluster.recent_output()
+        );
     }
-    let took = begun.elapsed();
+    let elapsed = started_at.elapsed();
     for id in cluster.ids() {
         cluster.wait_until_ready(id)?;
     }
-    cluster.settle(TOPIC).context("after a loss")?;
-    Ok(took)
+    cluster.wait_until_in_sync(TOPIC).context("after a loss")?;
+    Ok(elapsed)
 }

@@ -12,9 +12,9 @@ use fuser::{
     ReplyDirectory, ReplyEmpty, ReplyEntry, ReplyOpen, ReplyStatfs, ReplyWrite, Request, TimeOrNow,
     WriteFlags,
 };
-use world::simulated::Random;
+use world::simulated::SeededRng;
 
-use super::disk::{Bytes, Content, Disk, Names, ROOT};
+use super::disk::{Content, DirEntries, Disk, FileData, ROOT};
 
 /// The kernel asks again each time: after a loss of power nothing that it remembers is true.
 const TTL: Duration = Duration::ZERO;
@@ -25,30 +25,30 @@ const BLOCK: u32 = 4096;
 const BLOCKS: u64 = 1 << 20;
 
 /// A mounted disk, unmounted when dropped.
-pub(super) struct Mounted {
+pub(super) struct MountedDisk {
     disk: Arc<Mutex<Disk>>,
     _session: BackgroundSession,
 }
 
-impl Mounted {
+impl MountedDisk {
     /// Mounts an empty disk at `folder`.
     ///
     /// # Errors
     /// When the system refuses.
-    pub(super) fn at(folder: &Path) -> Result<Self> {
+    pub(super) fn mount(dir: &Path) -> Result<Self> {
         let disk = Arc::new(Mutex::new(Disk::new()));
-        let served = Served(Arc::clone(&disk));
-        let session = fuser::spawn_mount(served, folder, &Config::default());
+        let filesystem = FuseDisk(Arc::clone(&disk));
+        let session = fuser::spawn_mount(filesystem, dir, &Config::default());
         Ok(Self { disk, _session: session.context("mounting a disk of ours")? })
     }
 
     /// Loses what was not synced. Nobody may have a file open.
-    pub(super) fn lose_power(&self, random: &mut Random) {
-        lock(&self.disk).lose_power(random);
+    pub(super) fn lose_power(&self, rng: &mut SeededRng) {
+        lock(&self.disk).lose_power(rng);
     }
 }
 
-struct Served(Arc<Mutex<Disk>>);
+struct FuseDisk(Arc<Mutex<Disk>>);
 
 fn lock(disk: &Mutex<Disk>) -> MutexGuard<'_, Disk> {
     disk.lock().unwrap_or_else(PoisonError::into_inner)
@@ -58,17 +58,17 @@ fn attributes(disk: &Disk, id: u64) -> Option<FileAttr> {
     let node = disk.node(id)?;
     let (kind, perm, size) = match &node.content {
         Content::File(bytes) => (FileType::RegularFile, 0o644, bytes.len() as u64),
-        Content::Folder(_) => (FileType::Directory, 0o755, 0),
+        Content::Dir(_) => (FileType::Directory, 0o755, 0),
     };
-    let at = node.modified;
+    let modified = node.modified;
     Some(FileAttr {
         ino: INodeNo(id),
         size,
         blocks: size.div_ceil(512),
-        atime: at,
-        mtime: at,
-        ctime: at,
-        crtime: at,
+        atime: modified,
+        mtime: modified,
+        ctime: modified,
+        crtime: modified,
         kind,
         perm,
         nlink: 1,
@@ -84,19 +84,19 @@ fn index(offset: u64) -> usize {
     usize::try_from(offset).unwrap_or(usize::MAX)
 }
 
-impl Served {
+impl FuseDisk {
     fn disk(&self) -> MutexGuard<'_, Disk> {
         lock(&self.0)
     }
 
-    fn make(&self, parent: INodeNo, name: &OsStr, content: Content) -> Option<FileAttr> {
+    fn create_inode(&self, parent: INodeNo, name: &OsStr, content: Content) -> Option<FileAttr> {
         let mut disk = self.disk();
         let id = disk.create(parent.0, name, content)?;
         attributes(&disk, id)
     }
 
     fn remove(&self, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {
-        let removed = self.disk().names(parent.0).and_then(|names| names.now.remove(name));
+        let removed = self.disk().dir_mut(parent.0).and_then(|names| names.current.remove(name));
         match removed {
             Some(_) => reply.ok(),
             None => reply.error(Errno::ENOENT),
@@ -109,19 +109,19 @@ impl Served {
     }
 }
 
-impl Filesystem for Served {
+impl Filesystem for FuseDisk {
     fn lookup(&self, _: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEntry) {
         let disk = self.disk();
-        let found = disk.find(parent.0, name).and_then(|id| attributes(&disk, id));
-        match found {
-            Some(found) => reply.entry(&TTL, &found, GENERATION),
+        let attr = disk.find(parent.0, name).and_then(|id| attributes(&disk, id));
+        match attr {
+            Some(attr) => reply.entry(&TTL, &attr, GENERATION),
             None => reply.error(Errno::ENOENT),
         }
     }
 
     fn getattr(&self, _: &Request, id: INodeNo, _: Option<FileHandle>, reply: ReplyAttr) {
         match attributes(&self.disk(), id.0) {
-            Some(found) => reply.attr(&TTL, &found),
+            Some(attr) => reply.attr(&TTL, &attr),
             None => reply.error(Errno::ENOENT),
         }
     }
@@ -145,18 +145,18 @@ impl Filesystem for Served {
         reply: ReplyAttr,
     ) {
         let mut disk = self.disk();
-        if let (Some(size), Some(bytes)) = (size, disk.bytes(id.0)) {
+        if let (Some(size), Some(bytes)) = (size, disk.file_mut(id.0)) {
             bytes.resize(index(size));
         }
         match attributes(&disk, id.0) {
-            Some(found) => reply.attr(&TTL, &found),
+            Some(attr) => reply.attr(&TTL, &attr),
             None => reply.error(Errno::ENOENT),
         }
     }
 
     fn mkdir(&self, _: &Request, parent: INodeNo, name: &OsStr, _: u32, _: u32, reply: ReplyEntry) {
-        match self.make(parent, name, Content::Folder(Names::default())) {
-            Some(made) => reply.entry(&TTL, &made, GENERATION),
+        match self.create_inode(parent, name, Content::Dir(DirEntries::default())) {
+            Some(attr) => reply.entry(&TTL, &attr, GENERATION),
             None => reply.error(Errno::ENOENT),
         }
     }
@@ -171,8 +171,8 @@ impl Filesystem for Served {
         _: i32,
         reply: ReplyCreate,
     ) {
-        match self.make(parent, name, Content::File(Bytes::default())) {
-            Some(made) => reply.created(&TTL, &made, GENERATION, HANDLE, FopenFlags::empty()),
+        match self.create_inode(parent, name, Content::File(FileData::default())) {
+            Some(attr) => reply.created(&TTL, &attr, GENERATION, HANDLE, FopenFlags::empty()),
             None => reply.error(Errno::ENOENT),
         }
     }
@@ -184,7 +184,8 @@ impl Filesystem for Served {
     fn rmdir(&self, _: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {
         let mut disk = self.disk();
         let id = disk.find(parent.0, name);
-        let is_empty = id.and_then(|id| disk.names(id)).is_none_or(|names| names.now.is_empty());
+        let is_empty =
+            id.and_then(|id| disk.dir_mut(id)).is_none_or(|names| names.current.is_empty());
         drop(disk);
         if is_empty {
             self.remove(parent, name, reply);
@@ -198,18 +199,18 @@ impl Filesystem for Served {
         _: &Request,
         parent: INodeNo,
         name: &OsStr,
-        to: INodeNo,
-        new: &OsStr,
+        new_parent: INodeNo,
+        new_name: &OsStr,
         _: RenameFlags,
         reply: ReplyEmpty,
     ) {
         let mut disk = self.disk();
-        let Some(id) = disk.names(parent.0).and_then(|names| names.now.remove(name)) else {
+        let Some(id) = disk.dir_mut(parent.0).and_then(|names| names.current.remove(name)) else {
             return reply.error(Errno::ENOENT);
         };
-        match disk.names(to.0) {
+        match disk.dir_mut(new_parent.0) {
             Some(names) => {
-                names.now.insert(new.to_owned(), id);
+                names.current.insert(new_name.to_owned(), id);
                 reply.ok();
             }
             None => reply.error(Errno::ENOENT),
@@ -251,7 +252,7 @@ impl Filesystem for Served {
         _: Option<LockOwner>,
         reply: ReplyWrite,
     ) {
-        match self.disk().bytes(id.0) {
+        match self.disk().file_mut(id.0) {
             Some(bytes) => {
                 bytes.write(index(offset), data);
                 reply.written(u32::try_from(data.len()).expect("a write is small"));
@@ -295,14 +296,13 @@ impl Filesystem for Served {
         mut reply: ReplyDirectory,
     ) {
         let disk = self.disk();
-        let Some(Content::Folder(names)) = disk.node(id.0).map(|node| &node.content) else {
+        let Some(Content::Dir(names)) = disk.node(id.0).map(|node| &node.content) else {
             return reply.error(Errno::ENOENT);
         };
-        for (place, (name, id)) in (1..).zip(&names.now).skip(index(offset)) {
-            let is_folder =
-                matches!(disk.node(*id).map(|node| &node.content), Some(Content::Folder(_)));
-            let kind = if is_folder { FileType::Directory } else { FileType::RegularFile };
-            if reply.add(INodeNo(*id), place, kind, name) {
+        for (next_offset, (name, id)) in (1..).zip(&names.current).skip(index(offset)) {
+            let is_dir = matches!(disk.node(*id).map(|node| &node.content), Some(Content::Dir(_)));
+            let kind = if is_dir { FileType::Directory } else { FileType::RegularFile };
+            if reply.add(INodeNo(*id), next_offset, kind, name) {
                 break;
             }
         }

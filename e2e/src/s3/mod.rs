@@ -13,7 +13,7 @@ use serde_json::json;
 use tempfile::TempDir;
 
 use crate::cache;
-use crate::process::{Process, until};
+use crate::process::{Process, wait_until};
 use crate::server::free_port;
 
 mod proxy;
@@ -27,10 +27,10 @@ pub const OWNER: (&str, &str) = ("owner", "secret-of-the-owner");
 /// Who may do the same, until [`S3Server::lock_guest_out`].
 pub const GUEST: (&str, &str) = ("guest", "secret-of-the-guest");
 /// Who may do nothing.
-pub const STRANGER: (&str, &str) = ("stranger", "secret-of-the-stranger");
+pub const UNAUTHORIZED: (&str, &str) = ("stranger", "secret-of-the-stranger");
 
 const PACKAGE: &str = "github.com/versity/versitygw/cmd/versitygw";
-const READY_LIMIT: Duration = Duration::from_secs(30);
+const READY_TIMEOUT: Duration = Duration::from_secs(30);
 /// By what it may be called where its certificate counts.
 const HOSTS: &str = "127.0.0.1,store";
 /// A century: it stays in the cache.
@@ -38,8 +38,8 @@ const CERTIFICATE_HOURS: &str = "876000h";
 
 /// The server. It ends when this is dropped.
 pub struct S3Server {
-    folder: TempDir,
-    built: PathBuf,
+    dir: TempDir,
+    build_dir: PathBuf,
     port: u16,
     has_tls: bool,
     _process: Process,
@@ -51,20 +51,20 @@ impl S3Server {
     /// # Errors
     /// When it cannot be fetched or built.
     pub fn build() -> Result<PathBuf> {
-        cache::built("s3", &Path::new(env!("CARGO_MANIFEST_DIR")).join("s3"), |folder| {
-            let go = |folder: &Path, arguments: &[&str]| {
+        cache::build_cached("s3", &Path::new(env!("CARGO_MANIFEST_DIR")).join("s3"), |dir| {
+            let go = |dir: &Path, arguments: &[&str]| {
                 let mut go = Command::new("go");
                 go.env("CGO_ENABLED", "0").env("GOWORK", "off").env("GOFLAGS", "-mod=readonly");
-                cache::run(go.args(arguments).current_dir(folder))
+                cache::run(go.args(arguments).current_dir(dir))
             };
-            go(folder, &["build", "-trimpath", "-o", "versitygw", PACKAGE])?;
-            let root = go(folder, &["env", "GOROOT"])?;
+            go(dir, &["build", "-trimpath", "-o", "versitygw", PACKAGE])?;
+            let root = go(dir, &["env", "GOROOT"])?;
             let generate = format!("{}/src/crypto/tls/generate_cert.go", root.trim());
             for name in ["own", "other"] {
-                let folder = folder.join(name);
-                fs::create_dir(&folder)?;
-                let valid = ["-host", HOSTS, "-duration", CERTIFICATE_HOURS];
-                go(&folder, &[&["run", &generate, "-ecdsa-curve", "P256"], &valid[..]].concat())?;
+                let dir = dir.join(name);
+                fs::create_dir(&dir)?;
+                let validity = ["-host", HOSTS, "-duration", CERTIFICATE_HOURS];
+                go(&dir, &[&["run", &generate, "-ecdsa-curve", "P256"], &validity[..]].concat())?;
             }
             Ok(())
         })
@@ -75,16 +75,16 @@ impl S3Server {
     /// # Errors
     /// When it cannot be built, or does not listen in time.
     pub fn start(buckets: &[&str], has_tls: bool) -> Result<Self> {
-        let (folder, built) =
+        let (dir, build_dir) =
             (tempfile::Builder::new().prefix("klamm-s3-").tempdir()?, Self::build()?);
-        let (data, users) = (folder.path().join("data"), folder.path().join("users"));
+        let (data, users) = (dir.path().join("data"), dir.path().join("users"));
         for bucket in buckets {
             fs::create_dir_all(data.join(bucket))?;
         }
         fs::create_dir_all(&users)?;
         write_accounts(&users, GUEST.1)?;
         let port = free_port()?;
-        let mut command = Command::new(built.join("versitygw"));
+        let mut command = Command::new(build_dir.join("versitygw"));
         command.env("ROOT_ACCESS_KEY", OWNER.0).env("ROOT_SECRET_KEY", OWNER.1);
         // An account that has changed counts at once.
         command.env("VGW_IAM_CACHE_DISABLE", "true");
@@ -94,17 +94,21 @@ impl S3Server {
         command.env("GOGC", "400");
         command.arg("--port").arg(format!("127.0.0.1:{port}")).arg("--iam-dir").arg(&users);
         if has_tls {
-            let own = built.join("own");
-            command.arg("--cert").arg(own.join("cert.pem")).arg("--key").arg(own.join("key.pem"));
+            let cert_dir = build_dir.join("own");
+            command
+                .arg("--cert")
+                .arg(cert_dir.join("cert.pem"))
+                .arg("--key")
+                .arg(cert_dir.join("key.pem"));
         }
         command.arg("posix").arg(&data);
         let mut process = Process::start("versitygw", &mut command, |_| None)?;
-        let listens = until("the S3 server listens", READY_LIMIT, || {
+        let listening = wait_until("the S3 server listens", READY_TIMEOUT, || {
             ensure!(process.is_running()?, "it ended at once");
             Ok(TcpStream::connect(("127.0.0.1", port)).ok())
         });
-        listens.with_context(|| process.notes())?;
-        Ok(Self { folder, built, port, has_tls, _process: process })
+        listening.with_context(|| process.recent_output())?;
+        Ok(Self { dir, build_dir, port, has_tls, _process: process })
     }
 
     /// Where it listens.
@@ -118,8 +122,8 @@ impl S3Server {
     }
 
     /// The certificate that clients have to trust, and another one.
-    pub fn authorities(&self) -> [PathBuf; 2] {
-        ["own", "other"].map(|name| self.built.join(name).join("cert.pem"))
+    pub fn ca_files(&self) -> [PathBuf; 2] {
+        ["own", "other"].map(|name| self.build_dir.join(name).join("cert.pem"))
     }
 
     /// Makes one more bucket.
@@ -127,59 +131,59 @@ impl S3Server {
     /// # Errors
     /// When its folder cannot be made.
     pub fn add_bucket(&self, name: &str) -> Result<()> {
-        Ok(fs::create_dir_all(self.folder.path().join("data").join(name))?)
+        Ok(fs::create_dir_all(self.dir.path().join("data").join(name))?)
     }
 
     /// The guest's secret counts no more.
     ///
     /// # Errors
     /// When that cannot be written.
-    pub fn lock_guest_out(&self) -> Result<()> {
-        write_accounts(&self.folder.path().join("users"), "another one")
+    pub fn revoke_guest(&self) -> Result<()> {
+        write_accounts(&self.dir.path().join("users"), "another one")
     }
 
     /// The directory in which each object of a bucket is a file.
     pub fn directory(&self, bucket: &str) -> PathBuf {
-        self.folder.path().join("data").join(bucket)
+        self.dir.path().join("data").join(bucket)
     }
 
     /// How many objects a bucket has.
     ///
     /// # Errors
     /// When its folder cannot be read.
-    pub fn objects(&self, bucket: &str) -> Result<usize> {
-        Ok(files(&self.folder.path().join("data").join(bucket))?)
+    pub fn object_count(&self, bucket: &str) -> Result<usize> {
+        Ok(count_files(&self.dir.path().join("data").join(bucket))?)
     }
 
     /// A folder as a mounted Secret is, with these keys.
     ///
     /// # Errors
     /// When it cannot be written.
-    pub fn keys(&self, name: &str, (id, secret): (&str, &str)) -> Result<PathBuf> {
-        let folder = self.folder.path().join(name);
-        fs::create_dir_all(&folder)?;
-        fs::write(folder.join("AWS_ACCESS_KEY_ID"), id)?;
-        fs::write(folder.join("AWS_SECRET_ACCESS_KEY"), format!("{secret}\n"))?;
-        Ok(folder)
+    pub fn write_credentials(&self, name: &str, (id, secret): (&str, &str)) -> Result<PathBuf> {
+        let dir = self.dir.path().join(name);
+        fs::create_dir_all(&dir)?;
+        fs::write(dir.join("AWS_ACCESS_KEY_ID"), id)?;
+        fs::write(dir.join("AWS_SECRET_ACCESS_KEY"), format!("{secret}\n"))?;
+        Ok(dir)
     }
 }
 
 /// Writes who there is besides the owner, with this secret of the guest.
-fn write_accounts(users: &Path, guest: &str) -> Result<()> {
+fn write_accounts(users: &Path, guest_secret: &str) -> Result<()> {
     let account = |id: &str, secret: &str, role: &str| json!({ "access": id, "secret": secret, "role": role });
     let accounts = json!({
-        GUEST.0: account(GUEST.0, guest, "admin"),
-        STRANGER.0: account(STRANGER.0, STRANGER.1, "user"),
+        GUEST.0: account(GUEST.0, guest_secret, "admin"),
+        UNAUTHORIZED.0: account(UNAUTHORIZED.0, UNAUTHORIZED.1, "user"),
     });
     // Whole at once: it may be read just now.
-    let draft = users.join("draft");
-    fs::write(&draft, json!({ "accessAccounts": accounts }).to_string())?;
-    Ok(fs::rename(draft, users.join("users.json"))?)
+    let temporary = users.join("draft");
+    fs::write(&temporary, json!({ "accessAccounts": accounts }).to_string())?;
+    Ok(fs::rename(temporary, users.join("users.json"))?)
 }
 
-fn files(folder: &Path) -> io::Result<usize> {
-    fs::read_dir(folder)?.try_fold(0, |count, entry| {
+fn count_files(dir: &Path) -> io::Result<usize> {
+    fs::read_dir(dir)?.try_fold(0, |count, entry| {
         let entry = entry?;
-        Ok(count + if entry.file_type()?.is_dir() { files(&entry.path())? } else { 1 })
+        Ok(count + if entry.file_type()?.is_dir() { count_files(&entry.path())? } else { 1 })
     })
 }

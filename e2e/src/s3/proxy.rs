@@ -28,15 +28,15 @@ pub enum Fault {
     /// Nobody hears of it; the answer is this status: 500, 501, 503.
     Status(u16),
     /// Nobody hears of it; the answer is that the clocks are too far apart.
-    Skewed,
+    ClockSkew,
     /// It comes later.
     Slow(Duration),
     /// Half of the answer comes back.
-    Cut,
+    TruncatedResponse,
     /// It is done, and no answer comes back.
-    Lost,
+    LostResponse,
     /// A list is what the same request gave the last time.
-    Stale,
+    StaleList,
     /// A list page has no keys, and a continuation token that leads to the real page.
     EmptyPage,
     /// A list includes its `start-after` key, as on SeaweedFS with versioning.
@@ -46,7 +46,7 @@ pub enum Fault {
 }
 
 /// Says what becomes of a request, by its first line.
-type Choose = dyn FnMut(&str) -> Option<Fault> + Send;
+type FaultSelector = dyn FnMut(&str) -> Option<Fault> + Send;
 
 /// The way to a server. It ends when this is dropped; requests that are under way go on.
 pub struct Proxy {
@@ -58,15 +58,15 @@ pub struct Proxy {
 
 struct Shared {
     target: SocketAddr,
-    choose: Mutex<Box<Choose>>,
+    select_fault: Mutex<Box<FaultSelector>>,
     /// What lists were answered, by the first line of the request.
     lists: Mutex<BTreeMap<String, Vec<u8>>>,
     /// The pages that follow empty ones.
     postponed: Mutex<Vec<Vec<u8>>>,
-    is_over: AtomicBool,
+    stop_flag: AtomicBool,
 }
 
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
@@ -75,8 +75,8 @@ impl Proxy {
     ///
     /// # Errors
     /// When it cannot listen there.
-    pub fn start(own: IpAddr, target: SocketAddr) -> Result<Self> {
-        Self::start_on(TcpListener::bind((own, 0))?, target)
+    pub fn start(ip: IpAddr, target: SocketAddr) -> Result<Self> {
+        Self::start_on(TcpListener::bind((ip, 0))?, target)
     }
 
     /// The same where somebody listens already, be it in another network.
@@ -86,25 +86,25 @@ impl Proxy {
     pub fn start_on(listener: TcpListener, target: SocketAddr) -> Result<Self> {
         let address = listener.local_addr()?;
         let socket = TcpStream::from(OwnedFd::from(listener.try_clone()?));
-        let choose: Box<Choose> = Box::new(|_| None);
-        let (choose, lists) = (Mutex::new(choose), Mutex::default());
+        let select_fault: Box<FaultSelector> = Box::new(|_| None);
+        let (select_fault, lists) = (Mutex::new(select_fault), Mutex::default());
         let shared = Arc::new(Shared {
             target,
-            choose,
+            select_fault,
             lists,
             postponed: Mutex::default(),
-            is_over: AtomicBool::new(false),
+            stop_flag: AtomicBool::new(false),
         });
-        let passing = Arc::clone(&shared);
+        let thread_shared = Arc::clone(&shared);
         thread::spawn(move || {
             for client in listener.incoming() {
-                if passing.is_over.load(Ordering::Relaxed) {
+                if thread_shared.stop_flag.load(Ordering::Relaxed) {
                     return;
                 }
                 let Ok(client) = client else { continue };
-                let shared = Arc::clone(&passing);
+                let shared = Arc::clone(&thread_shared);
                 // A client that went away, or a server that is not there: both see a closed connection.
-                thread::spawn(move || shared.pass(client).is_ok());
+                thread::spawn(move || shared.handle(client).is_ok());
             }
         });
         Ok(Self { address, socket, shared })
@@ -121,8 +121,8 @@ impl Proxy {
     }
 
     /// From now on, `choose` says what becomes of each request, by its first line: `PUT /bucket/key HTTP/1.1`.
-    pub fn inject(&self, choose: impl FnMut(&str) -> Option<Fault> + Send + 'static) {
-        *locked(&self.shared.choose) = Box::new(choose);
+    pub fn inject(&self, select_fault: impl FnMut(&str) -> Option<Fault> + Send + 'static) {
+        *lock(&self.shared.select_fault) = Box::new(select_fault);
     }
 
     /// From now on, all goes through.
@@ -133,29 +133,29 @@ impl Proxy {
 
 impl Drop for Proxy {
     fn drop(&mut self) {
-        self.shared.is_over.store(true, Ordering::Relaxed);
+        self.shared.stop_flag.store(true, Ordering::Relaxed);
         // Nobody can connect from now on, and it wakes. It may be gone already.
         let _ = self.socket.shutdown(Shutdown::Both);
     }
 }
 
 impl Shared {
-    fn pass(&self, mut client: TcpStream) -> Result<()> {
+    fn handle(&self, mut client: TcpStream) -> Result<()> {
         let (line, request) = read_request(&mut client)?;
         let fault = {
-            let choose = &mut *locked(&self.choose);
-            choose(&line)
+            let select_fault = &mut *lock(&self.select_fault);
+            select_fault(&line)
         };
-        if let Some(Fault::Slow(time)) = fault {
-            thread::sleep(time);
+        if let Some(Fault::Slow(delay)) = fault {
+            thread::sleep(delay);
         }
-        let answer = match fault {
-            Some(Fault::Status(501)) => refusal(501, "NotImplemented"),
-            Some(Fault::Status(503)) => refusal(503, "SlowDown"),
-            Some(Fault::Status(status)) => refusal(status, "InternalError"),
-            Some(Fault::Skewed) => refusal(403, "RequestTimeTooSkewed"),
+        let response = match fault {
+            Some(Fault::Status(501)) => error_response(501, "NotImplemented"),
+            Some(Fault::Status(503)) => error_response(503, "SlowDown"),
+            Some(Fault::Status(status)) => error_response(status, "InternalError"),
+            Some(Fault::ClockSkew) => error_response(403, "RequestTimeTooSkewed"),
             Some(Fault::EmptyPage) => {
-                locked(&self.postponed).push(self.ask(&line, &request)?);
+                lock(&self.postponed).push(self.forward(&line, &request)?);
                 let token = format!("<NextContinuationToken>{TOKEN}</NextContinuationToken>");
                 xml(
                     200,
@@ -165,11 +165,11 @@ impl Shared {
                 )
             }
             _ if line.contains(TOKEN) => {
-                locked(&self.postponed).pop().context("no page was postponed")?
+                lock(&self.postponed).pop().context("no page was postponed")?
             }
             Some(Fault::RepeatsMarker) => {
-                let answer = String::from_utf8(self.ask(&line, &request)?)?;
-                let (_, body) = answer.split_once("\r\n\r\n").context("an answer has a body")?;
+                let response = String::from_utf8(self.forward(&line, &request)?)?;
+                let (_, body) = response.split_once("\r\n\r\n").context("an answer has a body")?;
                 xml(
                     200,
                     &body
@@ -180,35 +180,35 @@ impl Shared {
             Some(Fault::RejectsQuotedTag)
                 if String::from_utf8_lossy(&request).contains("if-match: \"") =>
             {
-                refusal(412, "PreconditionFailed")
+                error_response(412, "PreconditionFailed")
             }
-            Some(Fault::Stale) => {
-                let remembered = locked(&self.lists).get(&line).cloned();
-                remembered.map_or_else(|| self.ask(&line, &request), Ok)?
+            Some(Fault::StaleList) => {
+                let cached = lock(&self.lists).get(&line).cloned();
+                cached.map_or_else(|| self.forward(&line, &request), Ok)?
             }
-            _ => self.ask(&line, &request)?,
+            _ => self.forward(&line, &request)?,
         };
         match fault {
-            Some(Fault::Lost) => {}
-            Some(Fault::Cut) => client.write_all(&answer[..answer.len() / 2])?,
-            _ => client.write_all(&answer)?,
+            Some(Fault::LostResponse) => {}
+            Some(Fault::TruncatedResponse) => client.write_all(&response[..response.len() / 2])?,
+            _ => client.write_all(&response)?,
         }
         client.shutdown(Shutdown::Both)?;
         Ok(())
     }
 
-    fn ask(&self, line: &str, request: &[u8]) -> Result<Vec<u8>> {
+    fn forward(&self, line: &str, request: &[u8]) -> Result<Vec<u8>> {
         let mut server = TcpStream::connect(self.target)?;
         server.write_all(request)?;
-        let mut answer = Vec::new();
-        server.read_to_end(&mut answer)?;
+        let mut response = Vec::new();
+        server.read_to_end(&mut response)?;
         if line.contains("list-type=2") {
-            let mut lists = locked(&self.lists);
+            let mut lists = lock(&self.lists);
             if lists.len() < LISTS_MAX || lists.contains_key(line) {
-                lists.insert(line.to_owned(), answer.clone());
+                lists.insert(line.to_owned(), response.clone());
             }
         }
-        Ok(answer)
+        Ok(response)
     }
 }
 
@@ -218,7 +218,7 @@ fn read_request(client: &mut TcpStream) -> Result<(String, Vec<u8>)> {
     let end = loop {
         let read = client.read(&mut buffer)?;
         request.extend_from_slice(&buffer[..read]);
-        if let Some(end) = request.windows(4).position(|four| four == b"\r\n\r\n") {
+        if let Some(end) = request.windows(4).position(|window| window == b"\r\n\r\n") {
             break end + 4;
         }
         if read == 0 || request.len() > HEAD_MAX {
@@ -227,10 +227,10 @@ fn read_request(client: &mut TcpStream) -> Result<(String, Vec<u8>)> {
     };
     let head = std::str::from_utf8(&request[..end])?;
     let line = head.lines().next().context("a request has a first line")?.to_owned();
-    let header = |wanted: &str| {
+    let header = |header_name: &str| {
         let headers = head.lines().filter_map(|line| line.split_once(':'));
-        let mut found = headers.filter(|(name, _)| name.eq_ignore_ascii_case(wanted));
-        found.next().map(|(_, value)| value.trim().to_owned())
+        let mut matching = headers.filter(|(name, _)| name.eq_ignore_ascii_case(header_name));
+        matching.next().map(|(_, value)| value.trim().to_owned())
     };
     let len = header("content-length").map_or(Ok(0), |len| len.parse::<usize>())?;
     if header("transfer-encoding").is_some() || len > BODY_MAX {
@@ -245,7 +245,7 @@ fn read_request(client: &mut TcpStream) -> Result<(String, Vec<u8>)> {
     Ok((line, request))
 }
 
-fn refusal(status: u16, code: &str) -> Vec<u8> {
+fn error_response(status: u16, code: &str) -> Vec<u8> {
     let body = format!("<Error><Code>{code}</Code><Message>on purpose</Message></Error>");
     xml(status, &body)
 }

@@ -17,7 +17,7 @@ pub use credentials::{PASSWORD, write_credentials};
 use crate::launch;
 use crate::process::Process;
 use crate::server::free_port;
-use crate::{ask, cache, forwarder, monitoring};
+use crate::{cache, forwarder, monitoring, requests};
 
 /// The setting that enables ACLs.
 pub const AUTHORIZER: &str =
@@ -50,8 +50,9 @@ impl SecuredBroker {
     /// When the broker does not become ready.
     pub fn start(binary: &Path, overrides: &[&str]) -> Result<Self> {
         let dir = tempfile::Builder::new().prefix("klamm-e2e-").tempdir()?;
-        let free = || free_port().map(|port| SocketAddr::from(([127, 0, 0, 1], port)));
-        let [admin, mtls, sasl, proxied, http] = [free()?, free()?, free()?, free()?, free()?];
+        let free_address = || free_port().map(|port| SocketAddr::from(([127, 0, 0, 1], port)));
+        let [admin, mtls, sasl, proxied, http] =
+            [free_address()?, free_address()?, free_address()?, free_address()?, free_address()?];
         let (reauth, reauth_connections) = counting_proxy(proxied)?;
         let listeners = format!("ADMIN://{admin},MTLS://{mtls},SASL://{sasl},REAUTH://");
         let settings = format!(
@@ -79,8 +80,9 @@ impl SecuredBroker {
         std::fs::write(dir.path().join("server.properties"), settings)?;
         let binary = std::path::absolute(binary)?;
         let mut command = command(&binary, dir.path(), "broker --config server.properties");
-        let process =
-            launch::start("broker", &mut command, || ask::get(http, "/readyz", TIMEOUT).is_ok())?;
+        let process = launch::start("broker", &mut command, || {
+            requests::get(http, "/readyz", TIMEOUT).is_ok()
+        })?;
         let broker =
             Self { process, admin, mtls, sasl, reauth, reauth_connections, http, binary, dir };
         broker.administer("user create alice --password-file password")?;
@@ -110,7 +112,8 @@ impl SecuredBroker {
     /// # Errors
     /// When the broker does not respond.
     pub fn metric(&self, series: &str) -> Result<f64> {
-        Ok(monitoring::sum(&ask::get(self.http, "/metrics", TIMEOUT)?, series).unwrap_or_default())
+        Ok(monitoring::sum(&requests::get(self.http, "/metrics", TIMEOUT)?, series)
+            .unwrap_or_default())
     }
 
     /// Successful logins on `reauth` minus its connections. Only a re-authentication raises this; a reconnect does not.

@@ -11,14 +11,14 @@ use bytes::Bytes;
 use e2e::frames::broker::Broker;
 use e2e::frames::{Frame, samples, security_samples};
 use e2e::kafka::Kafka;
-use e2e::process::until;
+use e2e::process::wait_until;
 use wire::acl::{CLUSTER_NAME, Operation, ResourceType};
 use wire::*;
 
 const API_TABLE: &str = include_str!("../../../broker/src/api/mod.rs");
 const DENIALS: [i16; 4] = [29, 30, 31, 53];
 const PASSWORD: &str = "canary-password";
-const LIMIT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// The APIs that deny nothing. ListGroups and ListTransactions filter their results.
 const OPEN: [ApiKey; 8] = [
     ApiKey::ApiVersions,
@@ -77,15 +77,15 @@ struct Client(TcpStream);
 impl Client {
     fn connect(port: u16, user: Option<&str>) -> Self {
         let mut client = Self(TcpStream::connect(("127.0.0.1", port)).unwrap());
-        client.0.set_read_timeout(Some(LIMIT)).unwrap();
+        client.0.set_read_timeout(Some(TIMEOUT)).unwrap();
         if let Some(user) = user {
             client
-                .ask(&SaslHandshakeRequest { mechanism: "PLAIN".into(), ..Default::default() }, 1);
+                .call(&SaslHandshakeRequest { mechanism: "PLAIN".into(), ..Default::default() }, 1);
             let login = SaslAuthenticateRequest {
                 auth_bytes: format!("\0{user}\0{PASSWORD}").into(),
                 ..Default::default()
             };
-            assert_eq!(client.ask(&login, 1).error_code, 0);
+            assert_eq!(client.call(&login, 1).error_code, 0);
         }
         client
     }
@@ -98,7 +98,7 @@ impl Client {
         self.0.read_exact(&mut response).map(|()| response.into())
     }
 
-    fn ask<R: Request>(&mut self, request: &R, version: i16) -> R::Response {
+    fn call<R: Request>(&mut self, request: &R, version: i16) -> R::Response {
         let request =
             frame::request(request, version, 1, Some(&"matrix".into())).unwrap().into_bytes();
         frame::decode_response(self.exchange(&request).unwrap(), version).unwrap().1
@@ -108,7 +108,7 @@ impl Client {
         let response = self
             .exchange(&frame.bytes)
             .inspect_err(|error| assert_ne!(error.kind(), ErrorKind::WouldBlock, "{}", frame.key));
-        let text = frame.show_response.unwrap()(response.ok()?, frame.version)
+        let text = frame.format_response.unwrap()(response.ok()?, frame.version)
             .unwrap()
             .replace("topic_config_error_code", "");
         let codes = text
@@ -135,7 +135,7 @@ fn prepare(port: u16) -> Result<Vec<Frame>> {
             ..Default::default()
         }));
     }
-    assert!(admin.ask(&request, 3).results.iter().all(|it| it.error_code == 0));
+    assert!(admin.call(&request, 3).results.iter().all(|it| it.error_code == 0));
     let topic = create_topics::request::CreatableTopic {
         name: "orders".into(),
         num_partitions: 3,
@@ -144,7 +144,7 @@ fn prepare(port: u16) -> Result<Vec<Frame>> {
     };
     let mut frames = samples::all(
         admin
-            .ask(
+            .call(
                 &CreateTopicsRequest {
                     topics: vec![topic],
                     timeout_ms: 30_000,
@@ -157,14 +157,14 @@ fn prepare(port: u16) -> Result<Vec<Frame>> {
     )?;
     for key in [ApiKey::FindCoordinator, ApiKey::OffsetCommit] {
         let frame = frames.iter().find(|it| it.key == key).unwrap();
-        until("the coordinator is loaded", LIMIT, || {
+        wait_until("the coordinator is loaded", TIMEOUT, || {
             Ok(admin.outcome(frame).filter(BTreeSet::is_empty))
         })?;
     }
     // The same Fetch as a follower: in these versions, the body starts with the replica id.
     let mut follower =
         frames.iter().find(|it| (it.key, it.version) == (ApiKey::Fetch, 12)).unwrap().clone();
-    follower.bytes[follower.body..][..4].copy_from_slice(&2_i32.to_be_bytes());
+    follower.bytes[follower.body_offset..][..4].copy_from_slice(&2_i32.to_be_bytes());
     frames.push(follower);
     frames.extend(security_samples::privileged()?);
     Ok(frames)
@@ -191,21 +191,21 @@ fn every_api_is_authorized_as_in_kafka() -> Result<()> {
         kafka.start(dir.path(), &settings)?,
         Broker::start(None, &Vec::from_iter(settings.lines()))?,
     );
-    let (our_port, their_port) = (klamm.port(), control.address.port());
-    let (frames, their_frames) = (prepare(our_port)?, prepare(their_port)?);
+    let (klamm_port, kafka_port) = (klamm.port(), control.address.port());
+    let (frames, kafka_frames) = (prepare(klamm_port)?, prepare(kafka_port)?);
     let table: BTreeSet<_> =
         ApiKey::ALL.iter().filter(|key| API_TABLE.contains(&format!(" {key:?} => "))).collect();
     assert_eq!(table, frames.iter().map(|it| &it.key).collect(), "every API needs a sample");
     let supported =
-        Client::connect(their_port, None).ask(&ApiVersionsRequest::default(), 0).api_keys;
+        Client::connect(kafka_port, None).call(&ApiVersionsRequest::default(), 0).api_keys;
     let (users, mut problems, mut compared) = (users(), Vec::new(), 0);
     for user in [None].into_iter().chain(users.iter().map(|user| Some(&*user.0))) {
-        let (mut ours, mut theirs) = (None, None);
-        for (frame, their_frame) in frames.iter().zip(&their_frames) {
+        let (mut klamm_connection, mut kafka_connection) = (None, None);
+        for (frame, kafka_frame) in frames.iter().zip(&kafka_frames) {
             let Frame { key, version, .. } = *frame;
-            let actual = send(&mut ours, our_port, user, frame);
+            let actual = send(&mut klamm_connection, klamm_port, user, frame);
             let is_invalid = key == ApiKey::Metadata && actual == Some([42].into());
-            let mut is_right = match user {
+            let mut is_correct = match user {
                 None => {
                     actual.is_some() == matches!(key, ApiKey::ApiVersions | ApiKey::SaslHandshake)
                 }
@@ -225,15 +225,15 @@ fn every_api_is_authorized_as_in_kafka() -> Result<()> {
             if supported.iter().any(|it| it.api_key == key.number() && version <= it.max_version)
                 && (user.is_none() || key != ApiKey::SaslHandshake)
             {
-                expected = send(&mut theirs, their_port, user, their_frame);
+                expected = send(&mut kafka_connection, kafka_port, user, kafka_frame);
                 compared += 1;
                 // The other errors of an allowed request depend on timing and on the state of the broker.
-                is_right &= match user {
+                is_correct &= match user {
                     None | Some("none") => actual == expected,
                     Some(_) => denials(&actual) == denials(&expected),
                 };
             }
-            if !is_right {
+            if !is_correct {
                 problems
                     .push(format!("{key} v{version} as {user:?}: {actual:?}, Kafka {expected:?}"));
             }

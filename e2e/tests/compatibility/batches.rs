@@ -13,7 +13,7 @@ use e2e::kafka::Kafka;
 fn klamm_admits_what_clients_send_and_only_what_java_can_read() -> Result<()> {
     let Some(kafka) = Kafka::find()? else { return Ok(()) };
     let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("clients/differential");
-    let classes = cache::built("differential", &source, |dir| {
+    let classes = cache::build_cached("differential", &source, |dir| {
         let mut javac = Command::new("javac");
         javac.args(["-Xlint:all,-path", "-Werror", "-proc:none", "-cp"]).arg(kafka.classpath());
         cache::run(javac.args(["Batches.java", "Differential.java"]).current_dir(dir)).map(drop)

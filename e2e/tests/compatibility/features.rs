@@ -4,9 +4,9 @@ use std::fs;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use e2e::ask::ask;
 use e2e::cluster::Cluster;
-use e2e::process::until;
+use e2e::process::wait_until;
+use e2e::requests::send_request;
 use serde_json::Value;
 use wire::streams_group_heartbeat::request::{Subtopology, Topology};
 use wire::{ConsumerGroupHeartbeatRequest, StreamsGroupHeartbeatRequest};
@@ -33,17 +33,18 @@ const SCHEMAS: [(&str, &str, &str); 3] = [
 ];
 
 fn start_in(dir: &std::path::Path) -> Result<Cluster> {
-    let more =
+    let extra =
         ["klamm.schema.registry.listener=127.0.0.1:0", "transaction.state.log.num.partitions=2"];
-    start(dir, 1, &[&SETTINGS[..], &more].concat())
+    start(dir, 1, &[&SETTINGS[..], &extra].concat())
 }
 
 pub(super) fn add_access_rules(cluster: &Cluster) -> Result<()> {
     let password = tempfile::NamedTempFile::new()?;
     fs::write(&password, "a stored password")?;
-    cluster.does(&format!("user create alice --password-file {}", password.path().display()))?;
-    cluster.does("acl add --user alice --operation read --topic ledger")?;
-    cluster.does("quota set --user alice --producer-byte-rate 1234567").map(drop)
+    cluster
+        .run_klamm(&format!("user create alice --password-file {}", password.path().display()))?;
+    cluster.run_klamm("acl add --user alice --operation read --topic ledger")?;
+    cluster.run_klamm("quota set --user alice --producer-byte-rate 1234567").map(drop)
 }
 
 /// Joins and leaves a consumer group and a streams group, which stay as empty groups of these types.
@@ -78,8 +79,8 @@ fn create_incremental_groups(cluster: &Cluster) -> Result<()> {
         };
         let address = cluster.address(1);
         let codes = [
-            ask(address, &consumer, TIMEOUT)?.error_code,
-            ask(address, &streams, TIMEOUT)?.error_code,
+            send_request(address, &consumer, TIMEOUT)?.error_code,
+            send_request(address, &streams, TIMEOUT)?.error_code,
         ];
         assert_eq!(codes, [0, 0]);
     }
@@ -92,85 +93,86 @@ fn record() -> Result<()> {
     let mut cluster = start_in(dir.path())?;
     add_access_rules(&cluster)?;
 
-    cluster.does("topic create ledger -p 1")?;
+    cluster.run_klamm("topic create ledger -p 1")?;
     for (value, commits) in [("first", true), ("aborted", false), ("second", true)] {
         cluster.transaction("teller", "ledger", value, Some(commits))?;
     }
     cluster.transaction("unfinished", "ledger", "open", None)?;
 
-    cluster.does("topic create jobs -p 1")?;
+    cluster.run_klamm("topic create jobs -p 1")?;
     produce(&cluster, "jobs", "k:1\nk:2\nk:3\nk:4\n")?;
-    cluster.does("consume jobs -g classic -c 1")?;
+    cluster.run_klamm("consume jobs -g classic -c 1")?;
     create_incremental_groups(&cluster)?;
-    cluster.does("group reset consumers --topic jobs --to 2")?;
-    cluster.does("group reset streams --topic jobs --to 3")?;
-    cluster.does("topic create dlq.workers -p 1 -c errors.deadletterqueue.group.enable=true")?;
+    cluster.run_klamm("group reset consumers --topic jobs --to 2")?;
+    cluster.run_klamm("group reset streams --topic jobs --to 3")?;
+    cluster
+        .run_klamm("topic create dlq.workers -p 1 -c errors.deadletterqueue.group.enable=true")?;
     cluster.configure_queue("workers", &[("errors.deadletterqueue.copy.record.enable", "true")])?;
-    cluster.does("consume jobs -g workers --queue -c 1")?;
+    cluster.run_klamm("consume jobs -g workers --queue -c 1")?;
     cluster
         .klamm(&["consume", "jobs", "-g", "workers", "--queue", "-c", "1", "--exec", "exit 65"])?;
-    cluster.does("consume dlq.workers -s beginning -c 1")?;
+    cluster.run_klamm("consume dlq.workers -s beginning -c 1")?;
 
     for (subject, name, text) in SCHEMAS {
         let file = files.path().join(name);
         fs::write(&file, text)?;
-        cluster.does(&format!("schema register {subject} {}", file.display()))?;
+        cluster.run_klamm(&format!("schema register {subject} {}", file.display()))?;
     }
-    cluster.does("topic create typed -p 1 -c klamm.schema.value.validation=full")?;
+    cluster.run_klamm("topic create typed -p 1 -c klamm.schema.value.validation=full")?;
     produce(&cluster, "typed --encode", "k:{\"id\": 7}\n")?;
     cluster.kill(1)?;
     pack(dir.path(), ARCHIVE)
 }
 
-fn opens_whole(release: &str) -> Result<()> {
+fn check_release(release: &str) -> Result<()> {
     let dir = unpack(release, ARCHIVE, ".")?;
     let cluster = start_in(dir.path())?;
     for (command, expected) in
         [("user list", "alice"), ("acl list", "ledger"), ("quota list -o json", "1234567")]
     {
-        let listed = cluster.does(command)?;
+        let listed = cluster.run_klamm(command)?;
         assert!(listed.contains("alice") && listed.contains(expected), "{listed}");
     }
 
     // This also fences and aborts the open transaction, if it has not timed out.
     cluster.transaction("unfinished", "ledger", "third", Some(true))?;
-    let committed = cluster.does("consume ledger -s beginning -c 3")?;
+    let committed = cluster.run_klamm("consume ledger -s beginning -c 3")?;
     assert_eq!(committed, "first\nsecond\nthird\n");
-    assert_eq!(cluster.does("consume ledger -e --uncommitted")?.lines().count(), 5);
+    assert_eq!(cluster.run_klamm("consume ledger -e --uncommitted")?.lines().count(), 5);
 
     for (group, type_, lag) in
         [("classic", "classic", 3), ("consumers", "consumer", 2), ("streams", "streams", 1)]
     {
         let described: Value =
-            serde_json::from_str(&cluster.does(&format!("group describe {group} -o json"))?)?;
-        let found = described["type"].as_str().map(str::to_lowercase);
+            serde_json::from_str(&cluster.run_klamm(&format!("group describe {group} -o json"))?)?;
+        let actual_type = described["type"].as_str().map(str::to_lowercase);
         assert_eq!(
-            (found.as_deref(), &described["offsets"][0]["lag"]),
+            (actual_type.as_deref(), &described["offsets"][0]["lag"]),
             (Some(type_), &lag.into()),
             "{described}"
         );
     }
-    assert_eq!(cluster.does("consume jobs -g workers --queue -c 2")?, "3\n4\n");
-    assert_eq!(cluster.does("consume dlq.workers -e")?, "2\n");
+    assert_eq!(cluster.run_klamm("consume jobs -g workers --queue -c 2")?, "3\n4\n");
+    assert_eq!(cluster.run_klamm("consume dlq.workers -e")?, "2\n");
 
     for (subject, expected) in [("typed-value", "Order"), ("refund", "Refund"), ("note", "remark")]
     {
-        let schema = until("the registry has loaded", TIMEOUT, || {
-            Ok(cluster.does(&format!("schema get {subject}")).ok())
+        let schema = wait_until("the registry has loaded", TIMEOUT, || {
+            Ok(cluster.run_klamm(&format!("schema get {subject}")).ok())
         })?;
         assert!(schema.contains(expected), "{schema}");
     }
     assert!(produce(&cluster, "typed", "k:not an order\n").is_err());
     produce(&cluster, "typed --encode", "k:{\"id\": 8}\n")?;
-    assert_eq!(cluster.does("consume typed -e --decode")?, "{\"id\":7}\n{\"id\":8}\n");
+    assert_eq!(cluster.run_klamm("consume typed -e --decode")?, "{\"id\":7}\n{\"id\":8}\n");
     Ok(())
 }
 
 #[test]
-fn access_rules_transactions_groups_and_schemas_open_whole() -> Result<()> {
+fn access_rules_transactions_groups_and_schemas_load_intact() -> Result<()> {
     if recorded_checkout().is_some() {
         record()?;
     }
     // The first release has none of these features.
-    RELEASES[1..].iter().try_for_each(|release| opens_whole(release).context(release))
+    RELEASES[1..].iter().try_for_each(|release| check_release(release).context(release))
 }

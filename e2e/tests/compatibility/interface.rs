@@ -11,9 +11,9 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use e2e::cluster::Cluster;
-use e2e::process::until;
+use e2e::process::wait_until;
 use e2e::server::{free_port, klamm_binary};
-use e2e::{ask, cache};
+use e2e::{cache, requests};
 use serde_json::{Value, json};
 
 use super::{LATEST, RELEASES, features, fixture, recorded_checkout};
@@ -91,9 +91,9 @@ fn flags(binary: &Path, command: &str, names: &mut Names) -> Result<()> {
                 }
             }
             (2 | 6, _) => {
-                let found = words.take_while(|word| word.starts_with('-'));
+                let options = words.take_while(|word| word.starts_with('-'));
                 names.extend(
-                    found.map(|flag| format!("flag {command} {}", flag.trim_end_matches('.'))),
+                    options.map(|flag| format!("flag {command} {}", flag.trim_end_matches('.'))),
                 );
             }
             _ => {}
@@ -117,7 +117,7 @@ fn json_keys(path: &str, value: &Value, names: &mut Names) {
     }
 }
 
-fn of_registry(address: SocketAddr, names: &mut Names) -> Result<()> {
+fn collect_from_registry(address: SocketAddr, names: &mut Names) -> Result<()> {
     for request in REGISTRY_REQUESTS {
         let (method, path) = request.split_once(' ').context("a method and a path")?;
         let body = match method {
@@ -126,14 +126,14 @@ fn of_registry(address: SocketAddr, names: &mut Names) -> Result<()> {
             "PUT" => json!({ "mode": "READWRITE" }),
             _ => Value::Null,
         };
-        let response = ask::send_json(address, method, path, &body, TIMEOUT)?;
+        let response = requests::send_json(address, method, path, &body, TIMEOUT)?;
         names.insert(format!("registry {request}"));
         json_keys(&format!("registry {request}: "), &response, names);
     }
     Ok(())
 }
 
-fn of_running_broker(names: &mut Names) -> Result<()> {
+fn collect_from_broker(names: &mut Names) -> Result<()> {
     let dir = tempfile::tempdir()?;
     let registry = SocketAddr::from(([127, 0, 0, 1], free_port()?));
     let bucket = format!("klamm.tier.bucket=file://{}", dir.path().display());
@@ -141,16 +141,17 @@ fn of_running_broker(names: &mut Names) -> Result<()> {
     let cluster = Cluster::start(1, &[&features::SETTINGS[..], &[&bucket, &listener]].concat())?;
     features::add_access_rules(&cluster)?;
     let schema = json!({ "schema": "\"string\"" });
-    until("the registry is writable", TIMEOUT * 6, || {
-        Ok(ask::send_json(registry, "POST", "/subjects/t-value/versions", &schema, TIMEOUT).ok())
+    wait_until("the registry is writable", TIMEOUT * 6, || {
+        Ok(requests::send_json(registry, "POST", "/subjects/t-value/versions", &schema, TIMEOUT)
+            .ok())
     })?;
-    of_registry(registry, names)?;
-    cluster.does("topic create u -p 1")?;
+    collect_from_registry(registry, names)?;
+    cluster.run_klamm("topic create u -p 1")?;
     cluster.open_transaction("open", "u")?;
-    cluster.does("topic create t -p 1 -c remote.storage.enable=true")?;
+    cluster.run_klamm("topic create t -p 1 -c remote.storage.enable=true")?;
     let input = tempfile::NamedTempFile::new()?;
     fs::write(&input, "key:value\n")?;
-    cluster.does(&format!("produce t -K : -H a=b -f {}", input.path().display()))?;
+    cluster.run_klamm(&format!("produce t -K : -H a=b -f {}", input.path().display()))?;
     for command in JSON_COMMANDS {
         let output = cluster.command(&format!("{command} -o json"))?.output()?;
         let value = serde_json::from_slice(&output.stdout)
@@ -162,20 +163,21 @@ fn of_running_broker(names: &mut Names) -> Result<()> {
         client_software_version: "1".into(),
         ..Default::default()
     };
-    for api in ask::ask(cluster.address(1), &request, TIMEOUT)?.api_keys {
+    for api in requests::send_request(cluster.address(1), &request, TIMEOUT)?.api_keys {
         names.extend(
             (api.min_version..=api.max_version).map(|it| format!("api {} v{it}", api.api_key)),
         );
     }
     for route in ["/livez", "/readyz", "/startupz", "/metrics"] {
         names.extend(
-            ask::get(cluster.http()[0].1, route, TIMEOUT).map(|_| format!("route {route}")),
+            requests::get(cluster.http_addresses()[0].1, route, TIMEOUT)
+                .map(|_| format!("route {route}")),
         );
     }
     Ok(())
 }
 
-fn of_reference(root: &Path, names: &mut Names) -> Result<()> {
+fn collect_from_reference(root: &Path, names: &mut Names) -> Result<()> {
     for page in ["settings", "metrics", "resources"] {
         let mut kind = String::new();
         for line in fs::read_to_string(root.join(format!("docs/reference/{page}.md")))?.lines() {
@@ -212,8 +214,8 @@ fn every_released_name_still_exists() -> Result<()> {
         recorded_checkout().unwrap_or_else(|| Path::new(env!("CARGO_MANIFEST_DIR")).join(".."));
     let mut names = Names::new();
     flags(&klamm_binary()?, "klamm", &mut names)?;
-    of_running_broker(&mut names)?;
-    of_reference(&root, &mut names)?;
+    collect_from_broker(&mut names)?;
+    collect_from_reference(&root, &mut names)?;
     let chart = |file: &str| fs::read_to_string(root.join("charts/klamm-operator").join(file));
     chart_values("chart ", &serde_json::from_str(&chart("values.schema.json")?)?, &mut names);
     let rules = chart("rules/brokers.yaml")? + &chart("rules/operator.yaml")?;

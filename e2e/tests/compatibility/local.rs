@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use e2e::cache;
 use e2e::launch;
-use e2e::process::{Process, until};
+use e2e::process::{Process, wait_until};
 use e2e::server::klamm_binary;
 
 use super::{RELEASES, pack, recorded_checkout, unpack};
@@ -20,7 +20,7 @@ const USERS: [&str; 2] = ["with-password", "with-certificate"];
 
 /// The certificates last for a century, so that the fixture does not expire. Their keys protect nothing.
 fn manifest(rotation: &str) -> String {
-    let lasting = "{validityDays: 36500, certificateValidityDays: 36000}";
+    let validity = "{validityDays: 36500, certificateValidityDays: 36000}";
     let access = "producer: {topics: [orders]}, consumer: {topics: [orders]}";
     let resources = [
         (
@@ -28,7 +28,7 @@ fn manifest(rotation: &str) -> String {
             "demo",
             format!(
                 "replicas: 1, storage: {{size: 1Gi}}, authorization: {{}}, \
-                 security: {{clusterCA: {lasting}, clientCA: {lasting}}}, listeners: [\
+                 security: {{clusterCA: {validity}, clientCA: {validity}}}, listeners: [\
                  {{name: scram, port: 9092, tls: true, authentication: {{type: SCRAM}}}}, \
                  {{name: mutual, port: 9093, tls: true, authentication: {{type: TLS}}}}]"
             ),
@@ -76,24 +76,24 @@ fn client(dir: &Path, user: &str, properties: &Path, arguments: &str) -> Result<
 
 fn record() -> Result<()> {
     let dir = tempfile::tempdir()?;
-    let (dir, certified) = (dir.path(), USERS[1]);
+    let (dir, tls_user) = (dir.path(), USERS[1]);
     fs::write(dir.join("all.yaml"), manifest("first"))?;
-    let mut running = up(dir)?;
+    let mut process = up(dir)?;
     for user in USERS {
         fs::write(dir.join("input"), user)?;
         let properties = secret(dir, user).join("client.properties");
-        until("the User can read", TIMEOUT, || {
+        wait_until("the User can read", TIMEOUT, || {
             Ok(client(dir, user, &properties, "consume orders -e").ok())
         })?;
         client(dir, user, &properties, "produce orders -f input")?;
     }
     let revoked = dir.join("revoked.properties");
-    fs::copy(secret(dir, certified).join("client.properties"), &revoked)?;
+    fs::copy(secret(dir, tls_user).join("client.properties"), &revoked)?;
     fs::write(dir.join("all.yaml"), manifest("second"))?;
-    until("the first certificate is revoked", TIMEOUT, || {
-        Ok(client(dir, certified, &revoked, "consume orders -e").err())
+    wait_until("the first certificate is revoked", TIMEOUT, || {
+        Ok(client(dir, tls_user, &revoked, "consume orders -e").err())
     })?;
-    running.stop()?;
+    process.stop()?;
     pack(dir, ARCHIVE)
 }
 
@@ -112,25 +112,28 @@ fn secret_files(dir: &Path) -> Result<BTreeMap<String, String>> {
     Ok(files)
 }
 
-fn keeps_working(release: &str) -> Result<()> {
+fn check_release(release: &str) -> Result<()> {
     let (dir, original) = (unpack(release, ARCHIVE, ".")?, unpack(release, ARCHIVE, ".")?);
     let (dir, original) = (dir.path(), original.path());
-    let mut running = up(dir)?;
+    let mut process = up(dir)?;
     for user in USERS {
         let properties = secret(original, user).join("client.properties");
-        let read = until("the released credential works", TIMEOUT, || {
+        let read = wait_until("the released credential works", TIMEOUT, || {
             Ok(client(dir, user, &properties, "consume orders -e").ok())
         });
-        assert_eq!(read.with_context(|| running.notes())?, "with-password\nwith-certificate\n");
+        assert_eq!(
+            read.with_context(|| process.recent_output())?,
+            "with-password\nwith-certificate\n"
+        );
     }
     assert!(client(dir, USERS[1], &dir.join("revoked.properties"), "consume orders -e").is_err());
-    running.stop()?;
+    process.stop()?;
     let current = secret_files(dir)?;
     for (name, content) in secret_files(original)? {
         let is_credential =
             ["ca.crt", "tls.crt", "tls.key", "password"].iter().any(|it| name.ends_with(it));
-        let found = current.get(&name).with_context(|| format!("{name} was removed"))?;
-        assert!(!is_credential || *found == content, "{name} was replaced");
+        let actual = current.get(&name).with_context(|| format!("{name} was removed"))?;
+        assert!(!is_credential || *actual == content, "{name} was replaced");
     }
     Ok(())
 }
@@ -141,5 +144,5 @@ fn the_secrets_and_cas_of_klamm_up_keep_working() -> Result<()> {
         record()?;
     }
     // The first release has no Secrets.
-    RELEASES[1..].iter().try_for_each(|release| keeps_working(release).context(release))
+    RELEASES[1..].iter().try_for_each(|release| check_release(release).context(release))
 }

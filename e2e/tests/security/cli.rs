@@ -10,7 +10,7 @@ use e2e::cache;
 use e2e::security::{PASSWORD, SecuredBroker};
 use serde_json::{Value, json};
 
-use super::{has, start};
+use super::{assert_contains, start};
 
 const ALICE: &str = "--tls-ca ca.crt --sasl-user alice --sasl-password-file password";
 
@@ -68,7 +68,7 @@ fn commands_connect_with_flags_files_and_profiles() -> Result<()> {
         "--profile prod --sasl-token-file token",
         "--command-config app/kcat.conf",
     ] {
-        has(&ok(&broker, &format!("topic list {flags}"))?, "orders");
+        assert_contains(&ok(&broker, &format!("topic list {flags}"))?, "orders");
     }
     for (flag, content) in [
         ("--tls-ca", fs::read_to_string(dir.join("ca.crt"))?),
@@ -79,26 +79,32 @@ fn commands_connect_with_flags_files_and_profiles() -> Result<()> {
         drop(writer);
         cache::run(broker.command(&format!("topic list --profile prod {flag} -")).stdin(reader))?;
     }
-    has(&error(&broker, "topic list --profile prod --sasl-user bob")?, "a password is required");
-    has(
+    assert_contains(
+        &error(&broker, "topic list --profile prod --sasl-user bob")?,
+        "a password is required",
+    );
+    assert_contains(
         &error(&broker, "topic list --profile prod --tls-server-name other")?,
         "cannot authenticate",
     );
-    has(
+    assert_contains(
         &error(&broker, &format!("user list --profile prod -b {mtls} --timeout 2s"))?,
         &mtls.to_string(),
     );
-    has(&error(&broker, "doctor --profile prod --watch 0s -o json")?, "certificate-expiring");
+    assert_contains(
+        &error(&broker, "doctor --profile prod --watch 0s -o json")?,
+        "certificate-expiring",
+    );
     let ignored = broker
         .command("doctor --profile prod --watch 0s -o json --ignore certificate-expiring")
         .output()?;
     let ignored = String::from_utf8(ignored.stdout)?;
     assert!(ignored.contains("findings") && !ignored.contains("listener"), "{ignored}");
-    has(&error(&broker, "profile save prod")?, "already exists");
-    has(&error(&broker, "profile delete ../prod")?, "invalid profile name");
-    has(&ok(&broker, "profile list")?, "SASL_SSL");
+    assert_contains(&error(&broker, "profile save prod")?, "already exists");
+    assert_contains(&error(&broker, "profile delete ../prod")?, "invalid profile name");
+    assert_contains(&ok(&broker, "profile list")?, "SASL_SSL");
     ok(&broker, "profile delete prod")?;
-    has(&error(&broker, "topic list --profile prod")?, "there is no profile prod");
+    assert_contains(&error(&broker, "topic list --profile prod")?, "there is no profile prod");
     Ok(())
 }
 
@@ -113,12 +119,12 @@ fn a_user_is_created_authorized_rotated_and_deleted() -> Result<()> {
         )
     };
     fs::write(&file, broker.administer("user create bob --generate")?)?;
-    has(&error(&broker, "user create bob --generate")?, "already exists");
+    assert_contains(&error(&broker, "user create bob --generate")?, "already exists");
     broker.administer("topic create orders")?;
-    has(&error(&broker, &bob("produce orders -f token"))?, "klamm acl");
+    assert_contains(&error(&broker, &bob("produce orders -f token"))?, "klamm acl");
     broker.administer("acl add --principal bob --producer --topic ord --prefixed")?;
-    has(&broker.administer("acl list --topic orders")?, "Prefixed");
-    has(&error(&broker, "acl delete --topic orders --all")?, "no ACL matches");
+    assert_contains(&broker.administer("acl list --topic orders")?, "Prefixed");
+    assert_contains(&error(&broker, "acl delete --topic orders --all")?, "no ACL matches");
     broker.administer("acl delete --principal bob --all --dry-run")?;
     ok(&broker, &bob("produce orders -f token"))?;
     // These need no more than an application's ACLs.
@@ -134,19 +140,19 @@ fn a_user_is_created_authorized_rotated_and_deleted() -> Result<()> {
         ok(&broker, &bob(line))?;
     }
     broker.administer("acl delete --principal bob --operation write --topic ord --prefixed")?;
-    has(&error(&broker, &bob("produce orders -f token"))?, "klamm acl");
+    assert_contains(&error(&broker, &bob("produce orders -f token"))?, "klamm acl");
     // Administrators can change their own password, although that ends their session.
     broker.administer("acl add --principal bob --operation alter --cluster")?;
     for mechanism in ["SCRAM-SHA-256", "SCRAM-SHA-512", "PLAIN"] {
         let with = |line| format!("{} --sasl-mechanism {mechanism}", bob(line));
         let password = ok(&broker, &with("user set-password bob --generate"))?;
-        has(&error(&broker, &with("topic list"))?, "cannot authenticate");
+        assert_contains(&error(&broker, &with("topic list"))?, "cannot authenticate");
         fs::write(&file, password)?;
     }
     ok(&broker, &bob("topic list"))?;
     broker.administer("user delete bob")?;
-    has(&error(&broker, &bob("topic list"))?, "cannot authenticate");
-    has(&error(&broker, "user delete bob")?, "there is no user");
+    assert_contains(&error(&broker, &bob("topic list"))?, "cannot authenticate");
+    assert_contains(&error(&broker, "user delete bob")?, "there is no user");
     broker.administer("acl delete --principal bob --all")?;
     assert_eq!(broker.administer("acl list -o json")?, "[]\n");
     Ok(())
@@ -159,7 +165,7 @@ fn quotas_are_set_listed_and_deleted() -> Result<()> {
         "quota set --user a --default-client-id --producer-byte-rate 1MiB --request-percentage 50",
     )?;
     broker.administer("quota set --default-ip --connection-creation-rate 1000")?;
-    has(&error(&broker, "quota delete --user a")?, "has no such quota");
+    assert_contains(&error(&broker, "quota delete --user a")?, "has no such quota");
     broker.administer("quota delete --user a --default-client-id request_percentage")?;
     broker.administer("quota delete --default-ip")?;
     let listed: Value = serde_json::from_str(&broker.administer("quota list -o json")?)?;
@@ -186,7 +192,7 @@ fn likely_mistakes_are_refused() -> Result<()> {
         ("quota set --user a --request-percentage NaN", "positive number"),
         ("user create b --password-file alice.key", "exactly one line"),
     ] {
-        has(&error(&broker, line)?, message);
+        assert_contains(&error(&broker, line)?, message);
     }
     Ok(())
 }
@@ -213,8 +219,8 @@ fn errors_and_support_bundles_contain_no_secret() -> Result<()> {
     }
     ok(&broker, &format!("report --watch 0s --to r.tgz -b {} {ALICE}", broker.sasl))?;
     text += &cache::run(Command::new("tar").arg("-xzOf").arg(broker.dir().join("r.tgz")))?;
-    has(&text, "ssl.keystore.location");
-    text += &broker.process.notes();
+    assert_contains(&text, "ssl.keystore.location");
+    text += &broker.process.recent_output();
     let key = fs::read_to_string(broker.dir().join("alice.key"))?;
     for secret in key.lines().chain(["hunter", "battery", "eyJ"]) {
         assert!(!text.contains(secret), "{secret} is in:\n{text}");

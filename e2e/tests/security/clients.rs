@@ -7,11 +7,11 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use e2e::cache;
 use e2e::library::Library;
-use e2e::process::{Process, until, until_each};
+use e2e::process::{Process, wait_until, wait_until_every};
 use e2e::security::SecuredBroker;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
-const PASSWORDS: [&str; 3] = ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"];
+const PASSWORD_MECHANISMS: [&str; 3] = ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"];
 
 struct Client {
     broker: SecuredBroker,
@@ -44,27 +44,32 @@ impl Client {
         broker.administer(&format!("topic create {topic} -p 1"))?;
         let before = broker.reauthentications()?;
         let (mut process, mut sent) = (self.start(listener, mechanism, &topic)?, Vec::new());
-        let result =
-            until_each(Duration::from_millis(100), "the client re-authenticates", TIMEOUT, || {
+        let result = wait_until_every(
+            Duration::from_millis(100),
+            "the client re-authenticates",
+            TIMEOUT,
+            || {
                 let is_done = listener != broker.reauth || broker.reauthentications()? > before;
                 let record = format!("record {}", sent.len());
                 process.write(&record)?;
                 sent.push(record);
                 Ok(is_done.then_some(()))
-            });
+            },
+        );
         process.close_input();
         let result = result.and_then(|()| {
             ensure!(process.wait(TIMEOUT)?.success(), "the client failed");
-            let received: Vec<String> = process.take().into_iter().map(|it| it.event).collect();
+            let received: Vec<String> =
+                process.take_events().into_iter().map(|it| it.event).collect();
             ensure!(received == sent, "sent {} records, received {received:?}", sent.len());
             Ok(())
         });
         result.with_context(|| {
-            format!("{mechanism}\n{}\n{}", process.notes(), broker.process.notes())
+            format!("{mechanism}\n{}\n{}", process.recent_output(), broker.process.recent_output())
         })
     }
 
-    fn is_refused(&self, mechanism: &str) -> Result<()> {
+    fn check_rejected(&self, mechanism: &str) -> Result<()> {
         let count = |result| {
             self.broker.metric(&format!(
                 r#"klamm_authentications_total{{listener="SASL",result="{result}"}}"#
@@ -76,8 +81,8 @@ impl Client {
         let _ = process.write("record 0");
         process.close_input();
         ensure!(!process.wait(TIMEOUT)?.success(), "{mechanism} was accepted");
-        until("a login fails", TIMEOUT, || Ok((count("failure")? > failures).then_some(())))
-            .with_context(|| process.notes())?;
+        wait_until("a login fails", TIMEOUT, || Ok((count("failure")? > failures).then_some(())))
+            .with_context(|| process.recent_output())?;
         ensure!(count("success")? == successes, "{mechanism} was accepted");
         Ok(())
     }
@@ -85,13 +90,15 @@ impl Client {
     /// Checks a certificate, the password mechanisms on `listener`, and a wrong password.
     fn check(&self, listener: SocketAddr) -> Result<()> {
         self.round_trip(self.broker.mtls, "SSL")?;
-        PASSWORDS.iter().try_for_each(|mechanism| self.round_trip(listener, mechanism))?;
+        PASSWORD_MECHANISMS
+            .iter()
+            .try_for_each(|mechanism| self.round_trip(listener, mechanism))?;
         std::fs::write(self.broker.dir().join("password"), "wrong")?;
-        self.is_refused("SCRAM-SHA-512")
+        self.check_rejected("SCRAM-SHA-512")
     }
 }
 
-fn supports_everything(library: Library) -> Result<()> {
+fn check_all_mechanisms(library: Library) -> Result<()> {
     let Some(client) = Client::new(library)? else { return Ok(()) };
     client.check(client.broker.reauth)?;
     client.round_trip(client.broker.reauth, "OAUTHBEARER")
@@ -99,22 +106,22 @@ fn supports_everything(library: Library) -> Result<()> {
 
 #[test]
 fn java_logs_in_and_reauthenticates() -> Result<()> {
-    supports_everything(Library::Java)
+    check_all_mechanisms(Library::Java)
 }
 
 #[test]
 fn librdkafka_logs_in_and_reauthenticates() -> Result<()> {
-    supports_everything(Library::Python)
+    check_all_mechanisms(Library::Python)
 }
 
 #[test]
 fn franz_go_logs_in_and_reauthenticates() -> Result<()> {
-    supports_everything(Library::FranzGo)
+    check_all_mechanisms(Library::FranzGo)
 }
 
 #[test]
 fn kafkajs_logs_in_and_reauthenticates() -> Result<()> {
-    supports_everything(Library::Node)
+    check_all_mechanisms(Library::Node)
 }
 
 /// kafka-go has neither OAUTHBEARER nor re-authentication.
@@ -129,5 +136,5 @@ fn kafka_go_logs_in() -> Result<()> {
 fn kcat_logs_in_but_not_with_an_unsigned_token() -> Result<()> {
     let Some(client) = Client::new(Library::Kcat)? else { return Ok(()) };
     client.check(client.broker.sasl)?;
-    client.is_refused("OAUTHBEARER")
+    client.check_rejected("OAUTHBEARER")
 }

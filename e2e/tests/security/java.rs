@@ -7,7 +7,7 @@ use std::process::Command;
 use anyhow::{Result, ensure};
 
 /// Runs a program in `clients/names` that prints one line for each line of its input.
-pub(super) fn ask_java(program: &str, class_path: &Path, lines: &[String]) -> Result<Vec<String>> {
+pub(super) fn run_java(program: &str, class_path: &Path, lines: &[String]) -> Result<Vec<String>> {
     let mut input = tempfile::tempfile()?;
     input.write_all((lines.join("\n") + "\n").as_bytes())?;
     input.rewind()?;
@@ -15,9 +15,9 @@ pub(super) fn ask_java(program: &str, class_path: &Path, lines: &[String]) -> Re
     let mut java = Command::new("java");
     java.arg("-cp").arg(class_path);
     let output = e2e::cache::run(java.arg("-XX:TieredStopAtLevel=1").arg(source).stdin(input))?;
-    let answers: Vec<String> = output.lines().map(str::to_owned).collect();
-    ensure!(answers.len() == lines.len(), "{} answers to {} lines", answers.len(), lines.len());
-    Ok(answers)
+    let results: Vec<String> = output.lines().map(str::to_owned).collect();
+    ensure!(results.len() == lines.len(), "{} answers to {} lines", results.len(), lines.len());
+    Ok(results)
 }
 
 /// A linear congruential generator, so that a seed always gives the same input.

@@ -5,7 +5,7 @@ use e2e::cache;
 use e2e::kafka::Kafka;
 use e2e::security::{PASSWORD, SecuredBroker};
 
-use super::{has, start};
+use super::{assert_contains, start};
 
 /// Runs one of Kafka's tools as `alice`.
 fn run(kafka: &Kafka, broker: &SecuredBroker, class: &str, line: &str) -> Result<String> {
@@ -21,7 +21,7 @@ fn run(kafka: &Kafka, broker: &SecuredBroker, class: &str, line: &str) -> Result
     std::fs::write(&file, properties)?;
     let (address, file) = (broker.sasl.to_string(), file.to_string_lossy());
     let connect = ["--bootstrap-server", &address, "--command-config", &file];
-    kafka.tool(class, &connect.into_iter().chain(line.split(' ')).collect::<Vec<_>>())
+    kafka.run_tool(class, &connect.into_iter().chain(line.split(' ')).collect::<Vec<_>>())
 }
 
 #[test]
@@ -29,7 +29,7 @@ fn kafka_acls_adds_lists_and_removes() -> Result<()> {
     let Some(kafka) = Kafka::find()? else { return Ok(()) };
     let broker = start(&[])?;
     let acls = |line: &str| run(&kafka, &broker, "org.apache.kafka.tools.AclCommand", line);
-    has(&acls("--list")?, "ClusterAuthorizationException");
+    assert_contains(&acls("--list")?, "ClusterAuthorizationException");
     broker.administer("acl add --principal alice --operation Alter --cluster")?;
     let roles = "--producer --consumer --topic t --group g --transactional-id x";
     acls(&format!("--add --allow-principal User:bob {roles}"))?;
@@ -39,7 +39,7 @@ fn kafka_acls_adds_lists_and_removes() -> Result<()> {
         cache::run(&mut broker.command(&list))?,
         broker.administer(&format!("acl add --dry-run --principal bob {roles}"))?
     );
-    has(
+    assert_contains(
         &acls("--list --group g")?,
         "principal=User:bob, host=*, operation=READ, permissionType=ALLOW",
     );
@@ -55,19 +55,22 @@ fn kafka_configs_manages_credentials_and_quotas() -> Result<()> {
     let configs = |line| run(&kafka, &broker, "kafka.admin.ConfigCommand", line);
     let login = format!("topic list -b {} --tls-ca ca.crt --sasl-user bob", broker.sasl);
     let login = || cache::run(broker.command(&login).env("KLAMM_SASL_PASSWORD", "secret"));
-    has(
+    assert_contains(
         &configs(
             "--alter --user bob --add-config SCRAM-SHA-512=[iterations=8192,password=secret]",
         )?,
         "Completed",
     );
     login()?;
-    has(&configs("--alter --user bob --add-config producer_byte_rate=2048")?, "Completed");
-    has(&broker.administer("quota list --user bob")?, "2.0 KiB/s");
+    assert_contains(
+        &configs("--alter --user bob --add-config producer_byte_rate=2048")?,
+        "Completed",
+    );
+    assert_contains(&broker.administer("quota list --user bob")?, "2.0 KiB/s");
     let described = configs("--describe --user bob")?;
-    has(&described, "SCRAM-SHA-512=iterations=8192");
-    has(&described, "producer_byte_rate=2048");
-    has(&configs("--alter --user bob --delete-config SCRAM-SHA-512")?, "Completed");
+    assert_contains(&described, "SCRAM-SHA-512=iterations=8192");
+    assert_contains(&described, "producer_byte_rate=2048");
+    assert_contains(&configs("--alter --user bob --delete-config SCRAM-SHA-512")?, "Completed");
     assert!(login().is_err());
     Ok(())
 }

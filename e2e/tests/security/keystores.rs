@@ -7,7 +7,7 @@ use anyhow::Result;
 use e2e::cache;
 use e2e::security::{SecuredBroker, write_credentials};
 
-use super::{has, start};
+use super::{assert_contains, start};
 
 fn run(dir: &Path, line: &str) -> Result<()> {
     let words: Vec<_> = line.split_whitespace().collect();
@@ -32,8 +32,8 @@ fn pkcs12_stores_are_read_with_their_passwords() -> Result<()> {
     if cache::is_skipped("keystores", &["openssl", "keytool"])? {
         return Ok(());
     }
-    let folder = tempfile::tempdir()?;
-    let dir = folder.path();
+    let temp_dir = tempfile::tempdir()?;
+    let dir = temp_dir.path();
     write_credentials(dir)?;
     let export = "openssl pkcs12 -export -passout pass:key-secret -certfile ca.crt";
     let old_ciphers = "-keypbe PBE-SHA1-3DES -certpbe PBE-SHA1-3DES -macalg sha1";
@@ -64,7 +64,7 @@ fn pkcs12_stores_are_read_with_their_passwords() -> Result<()> {
         // The issuers in a key's chain are not trusted.
         (["keytool.p12", "key-secret", "keytool.p12", "key-secret"], "not signed by a trusted CA"),
     ] {
-        has(&list_topics(&broker, dir, stores)?, expected);
+        assert_contains(&list_topics(&broker, dir, stores)?, expected);
     }
     Ok(())
 }
@@ -73,5 +73,8 @@ fn pkcs12_stores_are_read_with_their_passwords() -> Result<()> {
 fn an_invalid_mapping_rule_is_reported_for_a_listener_with_tls() {
     let error =
         start(&["ssl.principal.mapping.rules=RULE:(a/b/"]).err().expect("it does not start");
-    has(&format!("{error:#}"), "listener MTLS: ssl.principal.mapping.rules: invalid pattern (a");
+    assert_contains(
+        &format!("{error:#}"),
+        "listener MTLS: ssl.principal.mapping.rules: invalid pattern (a",
+    );
 }

@@ -19,6 +19,6 @@ fn start(overrides: &[&str]) -> Result<SecuredBroker> {
 
 /// Asserts that `text` contains `part`.
 #[track_caller]
-fn has(text: &str, part: &str) {
+fn assert_contains(text: &str, part: &str) {
     assert!(text.contains(part), "expected {part:?} in:\n{text}");
 }

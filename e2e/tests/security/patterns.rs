@@ -11,7 +11,7 @@ use schemas::framing::Payload;
 use schemas::{Budget, Format, Schema, Validator};
 use serde_json::{Value, json};
 
-use super::java::{Random, ask_java};
+use super::java::{Random, run_java};
 
 const COUNT: usize = 3000;
 const TEXTS: usize = 12;
@@ -165,28 +165,36 @@ fn compare(
         let fields = fields.chain(it.texts.iter().map(String::as_str));
         fields.map(|it| BASE64_STANDARD.encode(it)).collect::<Vec<_>>().join(",")
     });
-    let answers = ask_java("Patterns.java", &kafka.classpath(), &lines.collect::<Vec<_>>())?;
-    let (mut valid, mut matched, mut wrong) = (0, 0, Vec::new());
-    for (case, answer) in cases.iter().zip(&answers) {
-        let (pattern, expected) = (&case.pattern, answer.split(',').collect::<Vec<_>>());
+    let java_results = run_java("Patterns.java", &kafka.classpath(), &lines.collect::<Vec<_>>())?;
+    let (mut valid, mut matched, mut differences) = (0, 0, Vec::new());
+    for (case, java_result) in cases.iter().zip(&java_results) {
+        let (pattern, expected) = (&case.pattern, java_result.split(',').collect::<Vec<_>>());
         match klamm(case, &expected) {
-            Ok(None) if answer == "invalid" => {}
-            Ok(Some(results)) if answer != "invalid" => {
+            Ok(None) if java_result == "invalid" => {}
+            Ok(Some(results)) if java_result != "invalid" => {
                 valid += 1;
                 matched += expected.iter().filter(|it| it.starts_with("true")).count();
                 let mut all = case.texts.iter().zip(results.iter().zip(expected));
-                let differing = all.find(|(_, (ours, theirs))| ours != theirs);
-                wrong
+                let differing =
+                    all.find(|(_, (klamm_match, java_match))| klamm_match != java_match);
+                differences
                     .extend(differing.map(|it| format!("{pattern}  {}  {it:?}", case.replacement)));
             }
-            other => wrong
-                .push(format!("{pattern}  {:?}, but {answer:.20}", other.map(|it| it.is_some()))),
+            other => differences.push(format!(
+                "{pattern}  {:?}, but {java_result:.20}",
+                other.map(|it| it.is_some())
+            )),
         }
     }
     println!(
         "{dialect}: {valid} of {COUNT} patterns are valid, and {matched} texts match as a whole"
     );
-    ensure!(wrong.is_empty(), "{} differences:\n{}", wrong.len(), wrong.join("\n"));
+    ensure!(
+        differences.is_empty(),
+        "{} differences:\n{}",
+        differences.len(),
+        differences.join("\n")
+    );
     ensure!(valid >= 2000 && matched >= 2000, "the generator makes too few useful cases");
     Ok(())
 }
@@ -213,19 +221,23 @@ fn generated_patterns_match_as_in_java_and_in_kafkas_mapping_rules() -> Result<(
         let Some(java) = unless_invalid(Java::parse(pattern))? else { return Ok(None) };
         let matcher = java.matcher();
         let mapping = PrincipalMapping::parse(&format!("RULE:{pattern}/{replacement}/"));
-        let of_strings = json_validator(&json!({"pattern": pattern}))?;
+        let string_validator = json_validator(&json!({"pattern": pattern}))?;
         // A long translation is refused, or is read as in ECMA-262.
         let schema = json!({"patternProperties": {pattern: {}}, "additionalProperties": false});
         let is_short = java.to_fancy_syntax().is_some_and(|it| it.len() <= 512);
-        let of_names = json_validator(&schema).ok().filter(|_| is_short);
+        let name_validator = json_validator(&schema).ok().filter(|_| is_short);
         let mut results = Vec::new();
         for (text, expected) in texts.iter().zip(expected) {
             let steps = &mut 1_000_000;
-            let (whole, found) = (matcher.matches(text, steps)?, matcher.find(text, steps)?);
-            ensure!(accepts(&of_strings, &json!(text)) == found.is_some(), "pattern: {text:?}");
-            let is_named = of_names.as_ref().map(|it| accepts(it, &json!({text: 0})));
-            ensure!(is_named != Some(found.is_none()), "patternProperties: {text:?}");
-            let groups = found.into_iter().flatten();
+            let (full_match, first_match) =
+                (matcher.matches(text, steps)?, matcher.find(text, steps)?);
+            ensure!(
+                accepts(&string_validator, &json!(text)) == first_match.is_some(),
+                "pattern: {text:?}"
+            );
+            let is_named = name_validator.as_ref().map(|it| accepts(it, &json!({text: 0})));
+            ensure!(is_named != Some(first_match.is_none()), "patternProperties: {text:?}");
+            let groups = first_match.into_iter().flatten();
             let groups: Vec<_> =
                 groups.map(|it| it.map_or("-".into(), |it| format!("{it:?}"))).collect();
             // Where Kafka fails with an exception, Klamm keeps the name that earlier releases gave.
@@ -234,7 +246,7 @@ fn generated_patterns_match_as_in_java_and_in_kafkas_mapping_rules() -> Result<(
                 Ok(Ok(user)) => BASE64_STANDARD.encode(user.name),
                 _ => String::new(),
             };
-            results.push(format!("{} {} {name}", whole.is_some(), groups.join(";")));
+            results.push(format!("{} {} {name}", full_match.is_some(), groups.join(";")));
         }
         Ok(Some(results))
     })

@@ -5,7 +5,7 @@ use std::path::Path;
 use anyhow::Result;
 use base64::prelude::{BASE64_STANDARD, Engine};
 
-use super::java::{Random, ask_java};
+use super::java::{Random, run_java};
 
 const COUNT: usize = 3000;
 const UTF8_STRING: u8 = 0x0c;
@@ -106,7 +106,7 @@ fn subject(random: &mut Random, has_legacy_charsets: bool) -> Vec<u8> {
 }
 
 fn java_names(certificates: &[String]) -> Result<Vec<String>> {
-    let lines = ask_java("Subjects.java", Path::new("."), certificates)?;
+    let lines = run_java("Subjects.java", Path::new("."), certificates)?;
     lines.iter().map(|it| Ok(String::from_utf8(BASE64_STANDARD.decode(it)?)?)).collect()
 }
 

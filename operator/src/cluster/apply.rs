@@ -3,32 +3,32 @@
 use crds::cluster::ClusterReason;
 use crds::{Cluster, Key, Kind};
 
-use super::{Outcome, Plan, Refused, Step};
-use crate::kafka::{AdminError, HarmFacts, HarmKind, Refusal, RestartVerdict};
+use super::{Outcome, Plan, Rejection, Step};
+use crate::kafka::{AdminError, ImpactKind, RejectionKind, RestartCheckResult, RestartImpact};
 use crate::platform::{Event, Platform, PlatformError, RunningNode};
 
 /// How many partitions a warning names of each kind; an Event has 1,024 characters.
-const NAMED_MAX: usize = 8;
+const MAX_LISTED_PARTITIONS: usize = 8;
 
 /// Carries out `plan`, up to the first step that fails.
 pub async fn apply(cluster: &Cluster, plan: &Plan, platform: &dyn Platform) -> Outcome {
     let mut outcome = Outcome::default();
     for step in &plan.steps {
-        match carry_out(cluster, step, platform).await {
-            Ok(()) => outcome.done.push(step.clone()),
-            Err(Failed::NotNow(why)) => {
-                outcome.blocked = Some(why);
+        match execute(cluster, step, platform).await {
+            Ok(()) => outcome.applied.push(step.clone()),
+            Err(StepError::Blocked(reason)) => {
+                outcome.blocked = Some(reason);
                 // A restart may be what lets a node vote.
-                if !matches!(step, Step::GiveVotes(_)) {
+                if !matches!(step, Step::AddVoters(_)) {
                     break;
                 }
             }
-            Err(Failed::Left(left)) => {
-                outcome.left = Some(left);
+            Err(StepError::Draining(progress)) => {
+                outcome.drain_progress = Some(progress);
                 break;
             }
-            Err(Failed::Refused(refused)) => {
-                outcome.failure = Some(refused);
+            Err(StepError::Rejected(rejection)) => {
+                outcome.failure = Some(rejection);
                 break;
             }
         }
@@ -37,95 +37,108 @@ pub async fn apply(cluster: &Cluster, plan: &Plan, platform: &dyn Platform) -> O
 }
 
 /// Why a step was not done.
-enum Failed {
+enum StepError {
     /// No node can be disturbed now, which is no failure of the cluster's.
-    NotNow(String),
+    Blocked(String),
     /// Nodes that are to go still hold something.
-    Left(String),
-    Refused(Refused),
+    Draining(String),
+    Rejected(Rejection),
 }
 
-async fn carry_out(cluster: &Cluster, step: &Step, platform: &dyn Platform) -> Result<(), Failed> {
+async fn execute(cluster: &Cluster, step: &Step, platform: &dyn Platform) -> Result<(), StepError> {
     let key: Key = crds::resource::key(Kind::Cluster, &cluster.metadata);
     let admin = || platform.admin(&key);
     match step {
-        Step::Run(count) => platform.run_brokers(cluster, *count).await?,
-        Step::Stop => platform.stop_brokers(cluster).await?,
-        Step::Release => platform.release(&key).await?,
+        Step::RunBrokers(count) => platform.run_brokers(cluster, *count).await?,
+        Step::StopBrokers => platform.stop_brokers(cluster).await?,
+        Step::RemoveFinalizer => platform.remove_finalizer(&key).await?,
         Step::Restart(node) => {
-            let warning = warning(&key, node, platform).await;
+            let warning = restart_warning(&key, node, platform).await;
             platform.restart_node(cluster, node).await?;
             warning.into_iter().for_each(|it| platform.emit(it));
         }
-        Step::CheckSettings(settings) => match admin()?.check_settings(settings.clone()).await {
-            // Who cannot be asked may be in need of what is declared now.
-            Ok(()) | Err(AdminError::Unreachable(_)) => {}
-            Err(error) => return Err(error.into()),
-        },
-        Step::AlterLiveSettings(changes) => admin()?.alter_live_settings(changes.clone()).await?,
-        Step::LimitStorage(id, bytes) => admin()?.limit_storage(*id, *bytes).await?,
-        Step::Empty(nodes, heirs) => match admin()?.empty(nodes.clone(), heirs.clone()).await? {
-            None => {}
-            Some(left) => return Err(Failed::Left(left)),
-        },
-        Step::GiveVotes(nodes) => admin()?.give_votes(nodes.clone()).await?,
-        Step::TakeAway(node) => platform.take_node_away(cluster, node).await?,
+        Step::ValidateConfig(settings) => {
+            match admin()?.validate_broker_config(settings.clone()).await {
+                // Who cannot be asked may be in need of what is declared now.
+                Ok(()) | Err(AdminError::Unreachable(_)) => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
+        Step::AlterDynamicConfig(changes) => admin()?.alter_dynamic_config(changes.clone()).await?,
+        Step::SetStorageLimit(id, bytes) => admin()?.set_storage_limit(*id, *bytes).await?,
+        Step::Drain(nodes, new_voters) => {
+            match admin()?.drain(nodes.clone(), new_voters.clone()).await? {
+                None => {}
+                Some(progress) => return Err(StepError::Draining(progress)),
+            }
+        }
+        Step::AddVoters(nodes) => admin()?.add_voters(nodes.clone()).await?,
+        Step::RemoveNode(node) => platform.remove_node(cluster, node).await?,
         Step::RemoveVolume(id) => platform.remove_volume(cluster, *id).await?,
         Step::ReplaceVolume(node) => {
-            let verdict = admin()?.restart_check(node.id).await?;
-            if let Some(why) = told(&verdict, |harm| harm.kind == HarmKind::DataLoss) {
-                let message = format!("{}: {why}", node.pod);
-                return Err(Failed::Refused(Refused { reason: ClusterReason::NodeLost, message }));
+            let check = admin()?.restart_check(node.id).await?;
+            if let Some(reason) =
+                describe_impacts(&check, |impact| impact.kind == ImpactKind::DataLoss)
+            {
+                let message = format!("{}: {reason}", node.pod);
+                return Err(StepError::Rejected(Rejection {
+                    reason: ClusterReason::NodeLost,
+                    message,
+                }));
             }
             platform.replace_volume(cluster, node).await?;
         }
-        Step::Forget(id, epoch) => admin()?.forget(*id, *epoch).await?,
-        Step::Keep(id) => admin()?.keep(*id).await?,
+        Step::Unregister(id, epoch) => admin()?.unregister(*id, *epoch).await?,
+        Step::CancelDrain(id) => admin()?.cancel_drain(*id).await?,
         Step::Balance => admin()?.balance().await?,
-        Step::AskWhyNot(id) => {
-            let verdict = admin()?.restart_check(*id).await?;
+        Step::CheckRestart(id) => {
+            let check = admin()?.restart_check(*id).await?;
             // A restart keeps the disk.
-            let counts = |it: &HarmFacts| !it.is_accepted && it.kind != HarmKind::DataLoss;
-            if let Some(why) = told(&verdict, counts) {
-                return Err(Failed::NotNow(format!("node {id} cannot be stopped safely: {why}")));
+            let blocks_restart =
+                |it: &RestartImpact| !it.is_accepted && it.kind != ImpactKind::DataLoss;
+            if let Some(reason) = describe_impacts(&check, blocks_restart) {
+                return Err(StepError::Blocked(format!(
+                    "node {id} cannot be stopped safely: {reason}"
+                )));
             }
         }
-        Step::CheckCopies(id) => {
-            let verdict = admin()?.restart_check(*id).await?;
-            let is_of_disk =
-                |it: &HarmFacts| !matches!(it.kind, HarmKind::Unavailable | HarmKind::UnderMinIsr);
-            if let Some(why) = told(&verdict, is_of_disk) {
-                return Err(Failed::NotNow(format!(
+        Step::CheckDataLoss(id) => {
+            let check = admin()?.restart_check(*id).await?;
+            let is_disk_loss = |it: &RestartImpact| {
+                !matches!(it.kind, ImpactKind::Unavailable | ImpactKind::UnderMinIsr)
+            };
+            if let Some(reason) = describe_impacts(&check, is_disk_loss) {
+                return Err(StepError::Blocked(format!(
                     "the volume of node {id} is ephemeral or marked for deletion, and will be lost \
-                     when its pod stops: {why}; hint: move its replicas first with `kubectl klamm drain {id}`"
+                     when its pod stops: {reason}; hint: move its replicas first with `kubectl klamm drain {id}`"
                 )));
             }
         }
         Step::CheckReplacement(node) => {
-            if let Some(why) = platform.check_replacement(cluster, node).await? {
+            if let Some(reason) = platform.check_replacement(cluster, node).await? {
                 let message = format!(
-                    "{} keeps running, because Kubernetes would reject its replacement: {why}",
+                    "{} keeps running, because Kubernetes would reject its replacement: {reason}",
                     node.pod
                 );
-                return Err(Failed::Refused(Refused {
+                return Err(StepError::Rejected(Rejection {
                     reason: ClusterReason::PodRejected,
                     message,
                 }));
             }
         }
-        Step::TakeLease(id) => admin()?.take_lease(*id).await?,
-        Step::GiveLeaseBack(id) => admin()?.give_lease_back(*id).await?,
+        Step::AcquireLease(id) => admin()?.acquire_lease(*id).await?,
+        Step::ReleaseLease(id) => admin()?.release_lease(*id).await?,
         Step::Finalize(level) => admin()?.finalize(*level).await?,
     }
     Ok(())
 }
 
 /// What people are told when a node that serves is restarted. No restart waits for it: whether it may go was decided before.
-async fn warning(about: &Key, node: &RunningNode, platform: &dyn Platform) -> Option<Event> {
-    let admin = platform.admin(about).ok().filter(|_| node.is_ready)?;
-    let risk = accepted(&admin.restart_check(node.id).await.ok()?)?;
+async fn restart_warning(key: &Key, node: &RunningNode, platform: &dyn Platform) -> Option<Event> {
+    let admin = platform.admin(key).ok().filter(|_| node.is_ready)?;
+    let risk = describe_accepted_risk(&admin.restart_check(node.id).await.ok()?)?;
     Some(Event {
-        about: about.clone(),
+        regarding: key.clone(),
         is_warning: true,
         reason: ClusterReason::AcceptedRisk.as_str().to_owned(),
         message: format!(
@@ -136,56 +149,59 @@ async fn warning(about: &Key, node: &RunningNode, platform: &dyn Platform) -> Op
 }
 
 /// The partitions that go without a node at each of its restarts, by name; nothing if none does.
-fn accepted(verdict: &RestartVerdict) -> Option<String> {
-    let harms = verdict.harms.iter().filter(|harm| harm.is_accepted).filter_map(|harm| {
-        let what = match harm.kind {
-            HarmKind::Unavailable => "there is no leader for",
-            HarmKind::UnderMinIsr => "writes with acks=all are rejected by",
+fn describe_accepted_risk(check: &RestartCheckResult) -> Option<String> {
+    let impacts = check.impacts.iter().filter(|impact| impact.is_accepted).filter_map(|impact| {
+        let effect = match impact.kind {
+            ImpactKind::Unavailable => "there is no leader for",
+            ImpactKind::UnderMinIsr => "writes with acks=all are rejected by",
             // A restart keeps the disk, and a quorum of one or two names no partition.
-            HarmKind::DataLoss | HarmKind::Quorum | HarmKind::Unknown => return None,
+            ImpactKind::DataLoss | ImpactKind::Quorum | ImpactKind::Unknown => return None,
         };
-        let named: Vec<_> =
-            harm.partitions.iter().take(NAMED_MAX).map(ToString::to_string).collect();
-        Some(match harm.partitions.len() - named.len() {
-            0 => format!("{what} {}", named.join(", ")),
-            more => format!("{what} {} and {more} more", named.join(", ")),
+        let listed: Vec<_> =
+            impact.partitions.iter().take(MAX_LISTED_PARTITIONS).map(ToString::to_string).collect();
+        Some(match impact.partitions.len() - listed.len() {
+            0 => format!("{effect} {}", listed.join(", ")),
+            more => format!("{effect} {} and {more} more", listed.join(", ")),
         })
     });
-    let harms: Vec<String> = harms.collect();
-    (!harms.is_empty()).then(|| harms.join("; "))
+    let impacts: Vec<String> = impacts.collect();
+    (!impacts.is_empty()).then(|| impacts.join("; "))
 }
 
 /// What would follow, as far as it is asked for; nothing if nothing would.
-fn told(verdict: &RestartVerdict, is_asked: impl Fn(&HarmFacts) -> bool) -> Option<String> {
-    let harms = verdict.harms.iter().filter(|harm| is_asked(harm)).map(|harm| {
-        let what = match harm.kind {
-            HarmKind::DataLoss => "it has the only copy of",
-            HarmKind::Unavailable => "there would be no leader for",
-            HarmKind::UnderMinIsr => "there would be too few in-sync replicas for",
-            HarmKind::Quorum => "the quorum would have no majority",
-            HarmKind::Unknown => {
+fn describe_impacts(
+    check: &RestartCheckResult,
+    is_relevant: impl Fn(&RestartImpact) -> bool,
+) -> Option<String> {
+    let impacts = check.impacts.iter().filter(|impact| is_relevant(impact)).map(|impact| {
+        let effect = match impact.kind {
+            ImpactKind::DataLoss => "it has the only copy of",
+            ImpactKind::Unavailable => "there would be no leader for",
+            ImpactKind::UnderMinIsr => "there would be too few in-sync replicas for",
+            ImpactKind::Quorum => "the quorum would have no majority",
+            ImpactKind::Unknown => {
                 "the brokers report a risk that this operator version does not recognize"
             }
         };
-        match harm.partitions.as_slice() {
-            [] => what.to_owned(),
-            [one] => format!("{what} {one}"),
+        match impact.partitions.as_slice() {
+            [] => effect.to_owned(),
+            [only] => format!("{effect} {only}"),
             [first, ..] => {
-                format!("{what} {} partitions, including {first}", harm.partitions.len())
+                format!("{effect} {} partitions, including {first}", impact.partitions.len())
             }
         }
     });
-    let harms: Vec<String> = harms.collect();
-    (!harms.is_empty()).then(|| harms.join("; "))
+    let impacts: Vec<String> = impacts.collect();
+    (!impacts.is_empty()).then(|| impacts.join("; "))
 }
 
-impl From<PlatformError> for Failed {
+impl From<PlatformError> for StepError {
     fn from(error: PlatformError) -> Self {
-        Self::Refused(error.into())
+        Self::Rejected(error.into())
     }
 }
 
-impl From<PlatformError> for Refused {
+impl From<PlatformError> for Rejection {
     fn from(error: PlatformError) -> Self {
         let reason = match error {
             PlatformError::Forbidden(_) => ClusterReason::Forbidden,
@@ -196,13 +212,13 @@ impl From<PlatformError> for Refused {
     }
 }
 
-impl From<AdminError> for Failed {
+impl From<AdminError> for StepError {
     fn from(error: AdminError) -> Self {
-        if error.is(Refusal::InvalidConfig) {
+        if error.is(RejectionKind::InvalidConfig) {
             let reason = ClusterReason::InvalidConfig;
-            return Self::Refused(Refused { reason, message: error.to_string() });
+            return Self::Rejected(Rejection { reason, message: error.to_string() });
         }
-        Self::NotNow(error.to_string())
+        Self::Blocked(error.to_string())
     }
 }
 
@@ -212,31 +228,31 @@ mod tests {
 
     use super::*;
 
-    fn harm(kind: HarmKind, is_accepted: bool, topic: &str, count: i32) -> HarmFacts {
+    fn impact_of(kind: ImpactKind, is_accepted: bool, topic: &str, count: i32) -> RestartImpact {
         let partitions = (0..count).map(|index| TopicPartition::new(topic, index)).collect();
-        HarmFacts { kind, is_accepted, partitions }
+        RestartImpact { kind, is_accepted, partitions }
     }
 
-    fn risk(harms: Vec<HarmFacts>) -> Option<String> {
-        accepted(&RestartVerdict { is_ok: true, harms })
+    fn risk(impacts: Vec<RestartImpact>) -> Option<String> {
+        describe_accepted_risk(&RestartCheckResult { is_ok: true, impacts })
     }
 
     #[test]
-    fn a_warning_names_the_partitions_that_have_no_replica_to_spare() {
-        let harms = vec![
-            harm(HarmKind::DataLoss, true, "alone", 2),
-            harm(HarmKind::Unavailable, true, "alone", 2),
-            harm(HarmKind::UnderMinIsr, true, "t", 11),
+    fn warning_lists_partitions_without_a_spare_replica() {
+        let impacts = vec![
+            impact_of(ImpactKind::DataLoss, true, "alone", 2),
+            impact_of(ImpactKind::Unavailable, true, "alone", 2),
+            impact_of(ImpactKind::UnderMinIsr, true, "t", 11),
         ];
-        let told = "there is no leader for alone-0, alone-1; writes with acks=all are rejected by \
+        let expected = "there is no leader for alone-0, alone-1; writes with acks=all are rejected by \
                     t-0, t-1, t-2, t-3, t-4, t-5, t-6, t-7 and 3 more";
-        assert_eq!(risk(harms).as_deref(), Some(told));
+        assert_eq!(risk(impacts).as_deref(), Some(expected));
     }
 
     #[test]
-    fn nobody_is_warned_of_what_waiting_would_mend_or_a_restart_does_not_do() {
+    fn no_warning_for_temporary_impacts_or_data_loss() {
         assert_eq!(risk(Vec::new()), None);
-        assert_eq!(risk(vec![harm(HarmKind::Unavailable, false, "orders", 1)]), None);
-        assert_eq!(risk(vec![harm(HarmKind::DataLoss, true, "alone", 1)]), None);
+        assert_eq!(risk(vec![impact_of(ImpactKind::Unavailable, false, "orders", 1)]), None);
+        assert_eq!(risk(vec![impact_of(ImpactKind::DataLoss, true, "alone", 1)]), None);
     }
 }

@@ -7,11 +7,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crds::cluster::ClusterReason;
 
-use crate::kafka::{AdminError, ClusterFacts, Standing};
-use crate::platform::{Limits, Running, RunningNode};
+use crate::kafka::{AdminError, ClusterDescription, QuorumStatus};
+use crate::platform::{Limits, RunningBrokers, RunningNode};
 
 mod apply;
-mod lost;
+mod node_loss;
 mod observe;
 mod plan;
 pub mod render;
@@ -21,7 +21,7 @@ mod status;
 mod upgrade;
 
 pub use apply::apply;
-pub use observe::{observe, see};
+pub use observe::{observe, observe_state};
 pub use plan::plan;
 pub use status::status;
 
@@ -31,11 +31,11 @@ pub struct Observed {
     /// How far the place can go.
     pub limits: Limits,
     /// The brokers as they run, if any were ever asked for.
-    pub running: Option<Running>,
+    pub running: Option<RunningBrokers>,
     /// What the brokers say of themselves, or why they say nothing.
-    pub facts: Result<ClusterFacts, AdminError>,
+    pub description: Result<ClusterDescription, AdminError>,
     /// How each node stands; nothing where nodes are no pods.
-    pub inside: Result<Inside, AdminError>,
+    pub kafka: Result<KafkaState, AdminError>,
     /// Why the bucket does not do what brokers ask of it, or what is to be said although it does, if anything is.
     /// Nothing while there is none, or they do not say.
     pub bucket: Option<Result<String, String>>,
@@ -43,22 +43,22 @@ pub struct Observed {
 
 /// What the quorum knows, most of it of nodes that are pods.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Inside {
+pub struct KafkaState {
     /// How each stands, and who may disturb one.
-    pub standing: Standing,
+    pub quorum: QuorumStatus,
     /// The settings that all were given while they run.
-    pub live_settings: BTreeMap<String, String>,
+    pub dynamic_config: BTreeMap<String, String>,
     /// The topic with the most replicas, if nodes are to go and have not begun to.
-    pub widest_topic: Option<(String, i32)>,
+    pub most_replicated_topic: Option<(String, i32)>,
     /// How many moves would give equal shares, if a node holds nothing.
     pub imbalance: usize,
     /// The feature level that all brokers have as their newest, if it is not final yet.
-    pub newer_level: Option<i16>,
+    pub pending_level: Option<i16>,
 }
 
 /// Whether a Cluster can be asked, for the rooms of its Topics and ConsumerGroups.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum ClusterSeen {
+pub enum ClusterState {
     /// There is no such Cluster, or it is being deleted.
     NotFound,
     /// The resource may not act on it.
@@ -80,7 +80,7 @@ pub struct Plan {
     /// In this order.
     pub steps: Vec<Step>,
     /// What was declared and is not done.
-    pub refusals: Vec<Refused>,
+    pub rejections: Vec<Rejection>,
     /// What becomes of nodes that are outdated, too many or new, for people; nothing if none is.
     pub progress: Option<String>,
 }
@@ -89,52 +89,52 @@ pub struct Plan {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
     /// Make so many brokers run, as declared.
-    Run(i32),
+    RunBrokers(i32),
     /// Stop the brokers; what they stored stays, unless the Cluster says otherwise.
-    Stop,
+    StopBrokers,
     /// Let the resource go.
-    Release,
+    RemoveFinalizer,
     /// Refuse settings with which brokers would not start, before anything is made from them.
-    CheckSettings(BTreeMap<String, String>),
+    ValidateConfig(BTreeMap<String, String>),
     /// Give settings to brokers that run, or take them away.
-    AlterLiveSettings(BTreeMap<String, Option<String>>),
+    AlterDynamicConfig(BTreeMap<String, Option<String>>),
     /// Let a node, by its id, store so many bytes: its volume has grown.
-    LimitStorage(i32, i64),
+    SetStorageLimit(i32, i64),
     /// Have nodes give away what they hold, and their votes; the second ones are to vote then.
-    Empty(BTreeSet<i32>, BTreeSet<i32>),
+    Drain(BTreeSet<i32>, BTreeSet<i32>),
     /// Give nodes, by their ids, the votes that they are to have and do not ask for. One that gets none holds up nobody.
-    GiveVotes(BTreeSet<i32>),
+    AddVoters(BTreeSet<i32>),
     /// Stop a node that is empty, for good.
-    TakeAway(RunningNode),
+    RemoveNode(RunningNode),
     /// Give a node another volume, if its own is a part of a machine that is lost and others have all that was on it.
     ReplaceVolume(RunningNode),
     /// Remove the volume of a node that was taken away, by its id, if the Cluster says so.
     RemoveVolume(i32),
     /// Forget a node that was taken away, by its id and registration.
-    Forget(i32, i64),
+    Unregister(i32, i64),
     /// Have a node that was being emptied go on.
-    Keep(i32),
+    CancelDrain(i32),
     /// Have nodes get equal shares.
     Balance,
     /// Find out for people what would follow if a node went now.
-    AskWhyNot(i32),
+    CheckRestart(i32),
     /// Go on only if others have all that a node has on its volume: that goes with its pod.
-    CheckCopies(i32),
+    CheckDataLoss(i32),
     /// Continue only if Kubernetes would admit the pod that replaces this node's.
     CheckReplacement(RunningNode),
     /// Take the disruption lease for a node, or let it run anew.
-    TakeLease(i32),
+    AcquireLease(i32),
     /// End a node's pod, so that it is made anew.
     Restart(RunningNode),
     /// The node is back: somebody else may be disturbed.
-    GiveLeaseBack(i32),
+    ReleaseLease(i32),
     /// Let brokers write what needs this feature level: the end of an upgrade.
     Finalize(i16),
 }
 
 /// Something that was declared and is not done.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Refused {
+pub struct Rejection {
     /// In one word.
     pub reason: ClusterReason,
     /// In a sentence, with a hint.
@@ -145,11 +145,11 @@ pub struct Refused {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Outcome {
     /// The steps that were done.
-    pub done: Vec<Step>,
+    pub applied: Vec<Step>,
     /// Why the next one was not.
-    pub failure: Option<Refused>,
+    pub failure: Option<Rejection>,
     /// Why no node may be disturbed now. It is asked again.
     pub blocked: Option<String>,
     /// What nodes still hold that are to go.
-    pub left: Option<String>,
+    pub drain_progress: Option<String>,
 }

@@ -4,9 +4,9 @@ use std::rc::Rc;
 
 use crds::{Cluster, Key, Kind};
 
-use super::{ClusterSeen, Inside, Observed, scale};
-use crate::kafka::{Admin, AdminError, ClusterFacts, Refusal};
-use crate::platform::{BrokerFailure, Platform, Resources, Running};
+use super::{ClusterState, KafkaState, Observed, scale};
+use crate::kafka::{Admin, AdminError, ClusterDescription, RejectionKind};
+use crate::platform::{BrokerFailure, Platform, Resources, RunningBrokers};
 
 /// How the brokers of `cluster` run, and what they say.
 pub async fn observe(cluster: &Cluster, platform: &dyn Platform) -> Observed {
@@ -19,74 +19,84 @@ pub async fn observe(cluster: &Cluster, platform: &dyn Platform) -> Observed {
         running.failure = Some(cause);
     }
     let mut bucket = None;
-    let (facts, inside) = match platform.admin(&key) {
-        Ok(admin) => match its_facts(cluster, admin.as_ref(), platform).await {
-            Ok(facts) => {
+    let (description, kafka) = match platform.admin(&key) {
+        Ok(admin) => match describe_own_cluster(cluster, admin.as_ref(), platform).await {
+            Ok(description) => {
                 if cluster.spec.tiered_storage.is_some() {
-                    bucket = admin.bucket().await.ok();
+                    bucket = admin.bucket_health().await.ok();
                 }
-                match look_inside(running.as_ref(), admin.as_ref()).await {
+                match observe_kafka(running.as_ref(), admin.as_ref()).await {
                     // Who kept its disk still tells who served before.
-                    Err(error) if error.is(Refusal::QuorumLost) => (Err(error.clone()), Err(error)),
-                    inside => (Ok(facts), inside),
+                    Err(error) if error.is(RejectionKind::QuorumLost) => {
+                        (Err(error.clone()), Err(error))
+                    }
+                    kafka => (Ok(description), kafka),
                 }
             }
             Err(error) => (Err(error.clone()), Err(error)),
         },
         Err(error) => (Err(error.clone()), Err(error)),
     };
-    Observed { limits: platform.limits(), running, facts, inside, bucket }
+    Observed { limits: platform.limits(), running, description, kafka, bucket }
 }
 
 /// What is asked beside who serves. Where nodes are pods they are restarted, added and taken away one by one.
-async fn look_inside(running: Option<&Running>, admin: &dyn Admin) -> Result<Inside, AdminError> {
+async fn observe_kafka(
+    running: Option<&RunningBrokers>,
+    admin: &dyn Admin,
+) -> Result<KafkaState, AdminError> {
     let Some(running) = running.filter(|it| !it.nodes.is_empty()) else {
-        return Ok(Inside { newer_level: admin.newer_level().await?, ..Inside::default() });
+        return Ok(KafkaState {
+            pending_level: admin.pending_level().await?,
+            ..KafkaState::default()
+        });
     };
     // First, because only this request recognizes a lost quorum.
-    let standing = admin.standing().await?;
-    let newer_level = admin.newer_level().await?;
-    let may_be_refused = scale::is_any_about_to_leave(running, &standing);
-    let widest_topic = if may_be_refused { admin.widest_topic().await? } else { None };
+    let quorum = admin.quorum_status().await?;
+    let pending_level = admin.pending_level().await?;
+    let is_scale_down_pending = scale::has_pending_drain(running, &quorum);
+    let most_replicated_topic =
+        if is_scale_down_pending { admin.most_replicated_topic().await? } else { None };
     let imbalance =
-        if scale::is_any_idle(running, &standing) { admin.imbalance().await? } else { 0 };
-    let live_settings = admin.live_settings().await?;
-    Ok(Inside { standing, live_settings, widest_topic, imbalance, newer_level })
+        if scale::has_empty_broker(running, &quorum) { admin.imbalance().await? } else { 0 };
+    let dynamic_config = admin.dynamic_config().await?;
+    Ok(KafkaState { quorum, dynamic_config, most_replicated_topic, imbalance, pending_level })
 }
 
 /// Whether the Cluster `key` can be asked, and the way to it if so. A Cluster that is being deleted
 /// counts as gone, so that nothing that belongs to it waits for it.
-pub async fn see(
+pub async fn observe_state(
     key: &Key,
-    all: &Resources,
+    resources: &Resources,
     platform: &dyn Platform,
-) -> (ClusterSeen, Option<Rc<dyn Admin>>) {
-    let cluster = all.cluster(key).filter(|it| it.metadata.deletion_timestamp.is_none());
-    let Some(cluster) = cluster else { return (ClusterSeen::NotFound, None) };
+) -> (ClusterState, Option<Rc<dyn Admin>>) {
+    let cluster = resources.cluster(key).filter(|it| it.metadata.deletion_timestamp.is_none());
+    let Some(cluster) = cluster else { return (ClusterState::NotFound, None) };
     let admin = match platform.admin(key) {
         Ok(admin) => admin,
-        Err(error) => return (ClusterSeen::NotReady(error.to_string()), None),
+        Err(error) => return (ClusterState::NotReady(error.to_string()), None),
     };
-    match its_facts(cluster, admin.as_ref(), platform).await {
-        Ok(facts) => {
-            (ClusterSeen::Ready { id: facts.cluster_id, brokers: facts.brokers }, Some(admin))
-        }
-        Err(error) => (ClusterSeen::NotReady(error.to_string()), None),
+    match describe_own_cluster(cluster, admin.as_ref(), platform).await {
+        Ok(description) => (
+            ClusterState::Ready { id: description.cluster_id, brokers: description.brokers },
+            Some(admin),
+        ),
+        Err(error) => (ClusterState::NotReady(error.to_string()), None),
     }
 }
 
 /// What the Cluster's own brokers say. An address may be another cluster's by now.
-async fn its_facts(
+async fn describe_own_cluster(
     cluster: &Cluster,
     admin: &dyn Admin,
     platform: &dyn Platform,
-) -> Result<ClusterFacts, AdminError> {
-    let facts = admin.describe_cluster().await?;
-    match platform.cluster_id(cluster).filter(|id| *id != facts.cluster_id) {
-        None => Ok(facts),
+) -> Result<ClusterDescription, AdminError> {
+    let description = admin.describe_cluster().await?;
+    match platform.cluster_id(cluster).filter(|id| *id != description.cluster_id) {
+        None => Ok(description),
         Some(id) => Err(AdminError::Unreachable(format!(
             "the brokers belong to another cluster (id {}, expected {id})",
-            facts.cluster_id
+            description.cluster_id
         ))),
     }
 }

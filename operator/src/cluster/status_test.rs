@@ -5,14 +5,14 @@ use std::time::Duration;
 use serde_json::json;
 
 use super::*;
-use crate::cluster::{Inside, Refused};
-use crate::kafka::{AdminError, ClusterFacts};
+use crate::cluster::{KafkaState, Rejection};
+use crate::kafka::{AdminError, ClusterDescription};
 use crate::platform::Limits;
 
 const NOW: Now = Now { wall_ms: 0, tick: Duration::ZERO };
 
 /// One broker that serves, with what is declared now or with what was before.
-fn seen(is_outdated: bool) -> Observed {
+fn one_broker(is_outdated: bool) -> Observed {
     let node = RunningNode {
         pod: "demo-0".to_owned(),
         uid: Some("1".to_owned()),
@@ -24,128 +24,145 @@ fn seen(is_outdated: bool) -> Observed {
     };
     let limits = Limits {
         max_brokers: 9,
-        side_by_side: 1,
-        group_figures_every: Duration::ZERO,
-        resync_every: Duration::ZERO,
+        max_concurrent_reconciles: 1,
+        lag_update_interval: Duration::ZERO,
+        resync_period: Duration::ZERO,
     };
-    let running = Running { count: 1, is_as_wanted: true, nodes: vec![node], ..Running::default() };
-    let facts = ClusterFacts { cluster_id: "one".to_owned(), brokers: vec![0] };
+    let running = RunningBrokers {
+        count: 1,
+        is_synced: true,
+        nodes: vec![node],
+        ..RunningBrokers::default()
+    };
+    let description = ClusterDescription { cluster_id: "one".to_owned(), brokers: vec![0] };
     Observed {
         bucket: None,
         limits,
         running: Some(running),
-        facts: Ok(facts),
-        inside: Ok(Inside::default()),
+        description: Ok(description),
+        kafka: Ok(KafkaState::default()),
     }
 }
 
 /// A condition as `True Available 1 of 1 brokers serve`; nothing if it is not there.
-fn told(seen: &Observed, plan: &Plan, outcome: &Outcome, is_paused: bool, type_: &str) -> String {
+fn condition(
+    observed: &Observed,
+    plan: &Plan,
+    outcome: &Outcome,
+    is_paused: bool,
+    type_: &str,
+) -> String {
     let cluster = serde_json::from_value(json!({
         "apiVersion": crds::API_VERSION, "kind": "Cluster", "metadata": { "name": "demo" },
         "spec": { "replicas": 1, "storage": { "size": "1Gi" }, "paused": is_paused },
     }));
-    let status = status(&cluster.expect("a Cluster"), seen, plan, outcome, NOW);
-    let found = conditions::get(&status.conditions, type_);
-    found.map(|it| format!("{:?} {} {}", it.status, it.reason, it.message)).unwrap_or_default()
+    let status = status(&cluster.expect("a Cluster"), observed, plan, outcome, NOW);
+    let matching = conditions::get(&status.conditions, type_);
+    matching.map(|it| format!("{:?} {} {}", it.status, it.reason, it.message)).unwrap_or_default()
 }
 
 /// What follows a rollout by its conditions would take it for done.
 #[test]
-fn what_has_not_reached_the_brokers_is_under_way() {
-    let told = |seen: &Observed, type_: &str| {
-        told(seen, &Plan::default(), &Outcome::default(), false, type_)
+fn unapplied_spec_is_reported_as_rolling() {
+    let get_condition = |observed: &Observed, type_: &str| {
+        condition(observed, &Plan::default(), &Outcome::default(), false, type_)
     };
-    assert_eq!(told(&seen(false), READY), "True Available 1 of 1 brokers are ready");
-    assert_eq!(told(&seen(false), RECONCILING), "");
-    let mut not_written = seen(false);
-    not_written.running.as_mut().expect("it runs").is_as_wanted = false;
-    for seen in [seen(true), not_written] {
-        assert!(told(&seen, READY).starts_with("True Rolling"));
-        assert!(told(&seen, RECONCILING).starts_with("True Rolling"));
+    assert_eq!(get_condition(&one_broker(false), READY), "True Available 1 of 1 brokers are ready");
+    assert_eq!(get_condition(&one_broker(false), RECONCILING), "");
+    let mut unsynced = one_broker(false);
+    unsynced.running.as_mut().expect("it runs").is_synced = false;
+    for observed in [one_broker(true), unsynced] {
+        assert!(get_condition(&observed, READY).starts_with("True Rolling"));
+        assert!(get_condition(&observed, RECONCILING).starts_with("True Rolling"));
     }
 }
 
 #[test]
-fn whoever_waits_reads_for_what() {
+fn ready_message_says_what_the_operator_waits_for() {
     let progress = Some("waiting for node 4 to join".to_owned());
     let plan = Plan { progress, ..Plan::default() };
-    let ready = told(&seen(false), &plan, &Outcome::default(), false, READY);
+    let ready = condition(&one_broker(false), &plan, &Outcome::default(), false, READY);
     assert_eq!(ready, "True Rolling 1 of 1 brokers are ready; waiting for node 4 to join");
 }
 
 /// As where brokers go down while a setting waits for a restart: clients are refused, and nobody would be woken.
 #[test]
-fn a_pending_restart_hides_neither_a_second_broker_that_is_away_nor_a_quorum_that_is_lost() {
-    let told = |away: i32, answers: bool| {
-        let mut seen = seen(true);
-        let running = seen.running.as_mut().expect("it runs");
-        let node = |id: i32| RunningNode { id, is_ready: id >= away, ..running.nodes[0].clone() };
+fn pending_restart_hides_neither_a_second_failure_nor_a_lost_quorum() {
+    let get_condition = |down: i32, is_reachable: bool| {
+        let mut observed = one_broker(true);
+        let running = observed.running.as_mut().expect("it runs");
+        let node = |id: i32| RunningNode { id, is_ready: id >= down, ..running.nodes[0].clone() };
         (running.count, running.nodes) = (3, (0..3).map(node).collect());
         // As those that are left remember it.
-        seen.facts = Ok(ClusterFacts { brokers: vec![0, 1, 2], ..ClusterFacts::default() });
-        if !answers {
-            seen.inside = Err(AdminError::Unreachable("nobody leads".to_owned()));
+        observed.description =
+            Ok(ClusterDescription { brokers: vec![0, 1, 2], ..ClusterDescription::default() });
+        if !is_reachable {
+            observed.kafka = Err(AdminError::Unreachable("nobody leads".to_owned()));
         }
         let plan = Plan { progress: Some("so it is".to_owned()), ..Plan::default() };
-        told(&seen, &plan, &Outcome::default(), false, READY)
+        condition(&observed, &plan, &Outcome::default(), false, READY)
     };
-    assert_eq!(told(1, true), "True Rolling 2 of 3 brokers are ready; so it is");
-    assert_eq!(told(1, false), "False Creating 2 of 3 brokers are ready; so it is");
-    assert_eq!(told(2, true), "False Creating 1 of 3 brokers are ready; so it is");
+    assert_eq!(get_condition(1, true), "True Rolling 2 of 3 brokers are ready; so it is");
+    assert_eq!(get_condition(1, false), "False Creating 2 of 3 brokers are ready; so it is");
+    assert_eq!(get_condition(2, true), "False Creating 1 of 3 brokers are ready; so it is");
 }
 
 /// They are an earlier Cluster's, whose volumes are in the way. If they are deleted, this one has yet to be formed.
 #[test]
-fn brokers_that_are_not_its_own_give_a_cluster_no_id() {
+fn cluster_id_is_not_taken_from_an_earlier_clusters_brokers() {
     let cluster: Cluster = serde_json::from_value(json!({
         "apiVersion": crds::API_VERSION, "kind": "Cluster", "metadata": { "name": "demo" },
         "spec": { "storage": { "size": "1Gi" } },
     }))
     .expect("a Cluster");
-    let mut seen = seen(false);
-    let id = |seen: &Observed| {
-        status(&cluster, seen, &Plan::default(), &Outcome::default(), NOW).cluster_id
+    let mut observed = one_broker(false);
+    let id = |observed: &Observed| {
+        status(&cluster, observed, &Plan::default(), &Outcome::default(), NOW).cluster_id
     };
-    assert_eq!(id(&seen).as_deref(), Some("one"));
-    seen.running = Some(Running::default());
-    assert_eq!(id(&seen), None);
+    assert_eq!(id(&observed).as_deref(), Some("one"));
+    observed.running = Some(RunningBrokers::default());
+    assert_eq!(id(&observed), None);
 }
 
 #[test]
-fn a_broker_that_is_kept_stopped_is_no_failure() {
-    let mut seen = seen(false);
-    let node = &mut seen.running.as_mut().expect("it runs").nodes[0];
+fn fenced_broker_is_not_a_failure() {
+    let mut observed = one_broker(false);
+    let node = &mut observed.running.as_mut().expect("it runs").nodes[0];
     (node.is_fenced, node.is_ready) = (true, false);
-    let told = |type_: &str| told(&seen, &Plan::default(), &Outcome::default(), false, type_);
-    let ready = told(READY);
+    let get_condition =
+        |type_: &str| condition(&observed, &Plan::default(), &Outcome::default(), false, type_);
+    let ready = get_condition(READY);
     assert!(ready.starts_with("False Fenced 0 of 1 brokers are ready, "), "{ready}");
-    assert_eq!((told(RECONCILING), told(STALLED)), (String::new(), String::new()));
+    assert_eq!(
+        (get_condition(RECONCILING), get_condition(STALLED)),
+        (String::new(), String::new())
+    );
 }
 
 #[test]
-fn only_a_cluster_that_is_paused_is_called_so() {
-    let told = |is_paused: bool| {
+fn restart_pending_mentions_paused_only_if_paused() {
+    let get_condition = |is_paused: bool| {
         let (plan, outcome) = (Plan::default(), Outcome::default());
-        told(&seen(true), &plan, &outcome, is_paused, RESTART_PENDING)
+        condition(&one_broker(true), &plan, &outcome, is_paused, RESTART_PENDING)
     };
-    assert_eq!(told(false), "True NotYetRestarted nodes 0 need a restart");
-    assert!(told(true).ends_with("; spec.paused is true"), "{}", told(true));
+    assert_eq!(get_condition(false), "True NotYetRestarted nodes 0 need a restart");
+    assert!(get_condition(true).ends_with("; spec.paused is true"), "{}", get_condition(true));
 }
 
 #[test]
-fn a_lost_machine_does_not_hide_why_its_volume_is_not_replaced() {
-    let refused =
-        |message: &str| Refused { reason: ClusterReason::NodeLost, message: message.to_owned() };
-    let plan = Plan { refusals: vec![refused("its machine does not answer")], ..Plan::default() };
-    let failure = Some(refused("it has the only copy of orders-0"));
+fn node_loss_message_says_why_the_volume_is_not_replaced() {
+    let rejection =
+        |message: &str| Rejection { reason: ClusterReason::NodeLost, message: message.to_owned() };
+    let plan =
+        Plan { rejections: vec![rejection("its machine does not answer")], ..Plan::default() };
+    let failure = Some(rejection("it has the only copy of orders-0"));
     let outcome = Outcome { failure, ..Outcome::default() };
-    let ready = told(&seen(false), &plan, &outcome, false, READY);
+    let ready = condition(&one_broker(false), &plan, &outcome, false, READY);
     assert!(ready.contains("does not answer; it has the only copy of orders-0"), "{ready}");
 }
 
 #[test]
-fn what_is_wrong_with_the_bucket_is_told_by_what_a_person_has_written() {
+fn bucket_errors_name_cluster_fields_instead_of_broker_settings() {
     let cluster: Cluster = serde_json::from_value(json!({
         "apiVersion": crds::API_VERSION, "kind": "Cluster", "metadata": { "name": "demo" },
         "spec": {
@@ -154,15 +171,16 @@ fn what_is_wrong_with_the_bucket_is_told_by_what_a_person_has_written() {
         },
     }))
     .expect("a Cluster");
-    let told = |said: Result<&str, &str>| {
-        let bucket = Some(said.map(str::to_owned).map_err(str::to_owned));
-        let seen = Observed { bucket, ..seen(false) };
-        let status = status(&cluster, &seen, &Plan::default(), &Outcome::default(), NOW);
-        let found = conditions::get(&status.conditions, TIERED_STORAGE_READY).expect("it is told");
-        format!("{:?} {} {}", found.status, found.reason, found.message)
+    let get_condition = |report: Result<&str, &str>| {
+        let bucket = Some(report.map(str::to_owned).map_err(str::to_owned));
+        let observed = Observed { bucket, ..one_broker(false) };
+        let status = status(&cluster, &observed, &Plan::default(), &Outcome::default(), NOW);
+        let matching =
+            conditions::get(&status.conditions, TIERED_STORAGE_READY).expect("it is told");
+        format!("{:?} {} {}", matching.status, matching.reason, matching.message)
     };
-    assert_eq!(told(Ok("")), "True BucketAnswers ");
-    for (said, expected) in [
+    assert_eq!(get_condition(Ok("")), "True BucketAnswers ");
+    for (report, expected) in [
         (
             "hint: correct AWS_ACCESS_KEY_ID in /etc/klamm-bucket/keys",
             "hint: correct AWS_ACCESS_KEY_ID in the Secret store",
@@ -172,6 +190,6 @@ fn what_is_wrong_with_the_bucket_is_told_by_what_a_person_has_written() {
             "hint: say in tieredStorage.caConfigMap who may vouch for it",
         ),
     ] {
-        assert_eq!(told(Err(said)), format!("False BucketFails {expected}"));
+        assert_eq!(get_condition(Err(report)), format!("False BucketFails {expected}"));
     }
 }

@@ -13,56 +13,59 @@ use crds::Cluster;
 use crds::cluster::UpgradeStatus;
 
 use super::Observed;
-use crate::now::{Now, millis, rfc3339};
+use crate::now::{Now, parse_rfc3339, rfc3339};
 
 /// The upgrade that is not final yet, as the status is to note it.
-pub(super) fn pending(cluster: &Cluster, seen: &Observed, now: Now) -> Option<UpgradeStatus> {
+pub(super) fn pending(cluster: &Cluster, observed: &Observed, now: Now) -> Option<UpgradeStatus> {
     if cluster.spec.hibernated {
         // Who sleeps shows nothing.
         return None;
     }
-    let noted = cluster.status.as_ref().and_then(|status| status.upgrade.clone());
-    let Ok(inside) = &seen.inside else { return noted };
-    let level = i32::from(inside.newer_level?);
-    let noted = noted.filter(|it| it.level == level);
-    Some(noted.unwrap_or_else(|| UpgradeStatus { level, since: now.rfc3339() }))
+    let recorded = cluster.status.as_ref().and_then(|status| status.upgrade.clone());
+    let Ok(kafka) = &observed.kafka else { return recorded };
+    let level = i32::from(kafka.pending_level?);
+    let recorded = recorded.filter(|it| it.level == level);
+    Some(recorded.unwrap_or_else(|| UpgradeStatus { level, since: now.rfc3339() }))
 }
 
 /// The level that is to be final now, if one is.
-pub(super) fn due(cluster: &Cluster, seen: &Observed, now: Now) -> Option<i16> {
-    let level = seen.inside.as_ref().ok()?.newer_level?;
-    let until_ms = until(cluster, &pending(cluster, seen, now)?)?;
-    (until_ms <= now.wall_ms && is_whole(seen)).then_some(level)
+pub(super) fn level_to_finalize(cluster: &Cluster, observed: &Observed, now: Now) -> Option<i16> {
+    let level = observed.kafka.as_ref().ok()?.pending_level?;
+    let deadline_ms = finalize_at(cluster, &pending(cluster, observed, now)?)?;
+    (deadline_ms <= now.wall_ms && is_healthy(observed)).then_some(level)
 }
 
 /// What people read of it.
-pub(super) fn told(cluster: &Cluster, upgrade: &UpgradeStatus) -> String {
+pub(super) fn pending_message(cluster: &Cluster, upgrade: &UpgradeStatus) -> String {
     let UpgradeStatus { level, since } = upgrade;
-    let (end, hint) = match until(cluster, upgrade) {
-        Some(until_ms) => (
-            format!("it will be finalized after {}, once all brokers are up", rfc3339(until_ms)),
+    let (finalization, hint) = match finalize_at(cluster, upgrade) {
+        Some(deadline_ms) => (
+            format!("it will be finalized after {}, once all brokers are up", rfc3339(deadline_ms)),
             "",
         ),
         None => ("it must be finalized manually".to_owned(), "; hint: `klamm cluster finalize`"),
     };
     format!(
-        "all brokers have supported feature level {level} since {since}; {end}; until then you \
+        "all brokers have supported feature level {level} since {since}; {finalization}; until then you \
          can roll back to the previous image{hint}"
     )
 }
 
 /// When it may be final, in milliseconds since the Unix epoch; `None` if a person says when.
-fn until(cluster: &Cluster, upgrade: &UpgradeStatus) -> Option<i64> {
-    let patience_ms = cluster.spec.finalize_after()?.as_millis();
-    let patience_ms = i64::try_from(patience_ms).unwrap_or(i64::MAX);
-    Some(millis(&upgrade.since)?.saturating_add(patience_ms))
+fn finalize_at(cluster: &Cluster, upgrade: &UpgradeStatus) -> Option<i64> {
+    let timeout_ms = cluster.spec.finalize_after()?.as_millis();
+    let timeout_ms = i64::try_from(timeout_ms).unwrap_or(i64::MAX);
+    Some(parse_rfc3339(&upgrade.since)?.saturating_add(timeout_ms))
 }
 
 /// Whether every broker that was asked for serves, with what is declared.
-fn is_whole(seen: &Observed) -> bool {
-    let (Some(running), Ok(facts)) = (&seen.running, &seen.facts) else { return false };
-    let serving = i32::try_from(facts.brokers.len()).unwrap_or(i32::MAX);
-    serving >= running.count && running.nodes.iter().all(|node| node.is_ready && !node.is_outdated)
+fn is_healthy(observed: &Observed) -> bool {
+    let (Some(running), Ok(description)) = (&observed.running, &observed.description) else {
+        return false;
+    };
+    let ready_count = i32::try_from(description.brokers.len()).unwrap_or(i32::MAX);
+    ready_count >= running.count
+        && running.nodes.iter().all(|node| node.is_ready && !node.is_outdated)
 }
 
 #[cfg(test)]

@@ -5,29 +5,40 @@ use std::time::Duration;
 use serde_json::json;
 
 use super::*;
-use crate::cluster::{Inside, Outcome, Plan, Step, plan, status};
-use crate::kafka::ClusterFacts;
-use crate::platform::{Limits, Running, RunningNode};
+use crate::cluster::{KafkaState, Outcome, Plan, Step, plan, status};
+use crate::kafka::ClusterDescription;
+use crate::platform::{Limits, RunningBrokers, RunningNode};
 
 const HOUR_MS: i64 = 3_600_000;
 
 /// One broker that serves, of a version with this feature level if it is newer than what is final.
-fn seen(newer_level: Option<i16>) -> Observed {
+fn one_broker(pending_level: Option<i16>) -> Observed {
     let node = RunningNode { is_ready: true, is_running: true, ..RunningNode::default() };
     let limits = Limits {
         max_brokers: 9,
-        side_by_side: 1,
-        group_figures_every: Duration::ZERO,
-        resync_every: Duration::ZERO,
+        max_concurrent_reconciles: 1,
+        lag_update_interval: Duration::ZERO,
+        resync_period: Duration::ZERO,
     };
-    let running = Running { count: 1, is_as_wanted: true, nodes: vec![node], ..Running::default() };
-    let facts = ClusterFacts { cluster_id: "one".to_owned(), brokers: vec![0] };
-    let inside = Inside { newer_level, ..Inside::default() };
-    Observed { bucket: None, limits, running: Some(running), facts: Ok(facts), inside: Ok(inside) }
+    let running = RunningBrokers {
+        count: 1,
+        is_synced: true,
+        nodes: vec![node],
+        ..RunningBrokers::default()
+    };
+    let description = ClusterDescription { cluster_id: "one".to_owned(), brokers: vec![0] };
+    let kafka = KafkaState { pending_level, ..KafkaState::default() };
+    Observed {
+        bucket: None,
+        limits,
+        running: Some(running),
+        description: Ok(description),
+        kafka: Ok(kafka),
+    }
 }
 
 /// Looks at `looks`, each so many hours after the epoch; gives the steps of the last one.
-fn last(finalize_after: Option<&str>, looks: &[(i64, Observed)]) -> Vec<Step> {
+fn final_steps(finalize_after: Option<&str>, reconciles: &[(i64, Observed)]) -> Vec<Step> {
     let mut cluster: Cluster = serde_json::from_value(json!({
         "apiVersion": crds::API_VERSION, "kind": "Cluster", "metadata": { "name": "demo" },
         "spec": { "replicas": 1, "storage": { "size": "1Gi" } },
@@ -36,58 +47,63 @@ fn last(finalize_after: Option<&str>, looks: &[(i64, Observed)]) -> Vec<Step> {
     let upgrade = finalize_after.map(|after| json!({ "finalizeAfter": after }));
     cluster.spec.upgrade = upgrade.and_then(|it| serde_json::from_value(it).ok());
     let mut steps = Vec::new();
-    for (hour, seen) in looks {
+    for (hour, observed) in reconciles {
         let now = Now { wall_ms: hour * HOUR_MS, tick: Duration::ZERO };
-        let plan = plan(&cluster, seen, now);
-        cluster.status = Some(status(&cluster, seen, &plan, &Outcome::default(), now));
+        let plan = plan(&cluster, observed, now);
+        cluster.status = Some(status(&cluster, observed, &plan, &Outcome::default(), now));
         steps = plan.steps;
     }
     steps
 }
 
 #[test]
-fn a_new_version_is_final_after_a_day_unless_somebody_says_otherwise() {
-    let after = |hours: i64| [(1, seen(Some(3))), (1 + hours, seen(Some(3)))];
-    assert_eq!(last(None, &after(23)), []);
-    assert_eq!(last(None, &after(24)), [Step::Finalize(3)]);
-    assert_eq!(last(Some("2h"), &after(1)), []);
-    assert_eq!(last(Some("2h"), &after(2)), [Step::Finalize(3)]);
-    assert_eq!(last(Some("Manual"), &after(1000)), []);
+fn upgrade_is_finalized_after_a_day_by_default() {
+    let after = |hours: i64| [(1, one_broker(Some(3))), (1 + hours, one_broker(Some(3)))];
+    assert_eq!(final_steps(None, &after(23)), []);
+    assert_eq!(final_steps(None, &after(24)), [Step::Finalize(3)]);
+    assert_eq!(final_steps(Some("2h"), &after(1)), []);
+    assert_eq!(final_steps(Some("2h"), &after(2)), [Step::Finalize(3)]);
+    assert_eq!(final_steps(Some("Manual"), &after(1000)), []);
 }
 
 #[test]
-fn who_goes_back_or_further_begins_anew() {
+fn rollback_or_further_upgrade_restarts_the_soak_period() {
     for other in [None, Some(4)] {
-        let looks = [(0, seen(Some(3))), (20, seen(other)), (25, seen(Some(3)))];
-        assert_eq!(last(None, &looks), [], "{other:?}");
+        let reconciles =
+            [(0, one_broker(Some(3))), (20, one_broker(other)), (25, one_broker(Some(3)))];
+        assert_eq!(final_steps(None, &reconciles), [], "{other:?}");
     }
 }
 
 #[test]
-fn nothing_is_final_while_a_broker_is_away() {
-    let mut away = seen(Some(3));
-    away.running.as_mut().expect("it runs").nodes[0].is_ready = false;
-    assert_eq!(last(None, &[(0, seen(Some(3))), (30, away)]), []);
-    assert_eq!(last(None, &[(0, seen(Some(3))), (30, seen(Some(3)))]), [Step::Finalize(3)]);
+fn upgrade_is_not_finalized_while_a_broker_is_down() {
+    let mut unready = one_broker(Some(3));
+    unready.running.as_mut().expect("it runs").nodes[0].is_ready = false;
+    assert_eq!(final_steps(None, &[(0, one_broker(Some(3))), (30, unready)]), []);
+    assert_eq!(
+        final_steps(None, &[(0, one_broker(Some(3))), (30, one_broker(Some(3)))]),
+        [Step::Finalize(3)]
+    );
 }
 
 #[test]
-fn people_read_since_when_and_until_when() {
-    let told = |upgrade: serde_json::Value| {
+fn finalize_pending_message_gives_start_and_deadline() {
+    let message = |upgrade: serde_json::Value| {
         let cluster: Cluster = serde_json::from_value(json!({
             "apiVersion": crds::API_VERSION, "kind": "Cluster", "metadata": { "name": "demo" },
             "spec": { "storage": { "size": "1Gi" }, "upgrade": upgrade },
         }))
         .expect("a Cluster");
         let now = Now { wall_ms: 0, tick: Duration::ZERO };
-        let status = status(&cluster, &seen(Some(3)), &Plan::default(), &Outcome::default(), now);
+        let status =
+            status(&cluster, &one_broker(Some(3)), &Plan::default(), &Outcome::default(), now);
         let pending = status.conditions.into_iter().find(|it| it.type_ == "FinalizePending");
         pending.expect("it is told").message
     };
-    let by_itself = told(json!({}));
-    assert!(by_itself.contains("since 1970-01-01T00:00:00Z"), "{by_itself}");
-    assert!(by_itself.contains("after 1970-01-02T00:00:00Z,"), "{by_itself}");
-    assert!(!by_itself.contains("hint: "), "there is nothing to do: {by_itself}");
-    let by_hand = told(json!({ "finalizeAfter": "Manual" }));
-    assert!(by_hand.ends_with("; hint: `klamm cluster finalize`"), "{by_hand}");
+    let automatic = message(json!({}));
+    assert!(automatic.contains("since 1970-01-01T00:00:00Z"), "{automatic}");
+    assert!(automatic.contains("after 1970-01-02T00:00:00Z,"), "{automatic}");
+    assert!(!automatic.contains("hint: "), "there is nothing to do: {automatic}");
+    let manual = message(json!({ "finalizeAfter": "Manual" }));
+    assert!(manual.ends_with("; hint: `klamm cluster finalize`"), "{manual}");
 }

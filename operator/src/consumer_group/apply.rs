@@ -4,8 +4,8 @@ use crds::consumer_group::GroupReason;
 use crds::resource::cluster_key;
 use crds::{ConsumerGroup, Key, Kind};
 
-use super::{Failure, Outcome, Plan, Refused, Step};
-use crate::kafka::{Admin, AdminError, Refusal};
+use super::{Failure, Outcome, Plan, Rejection, Step};
+use crate::kafka::{Admin, AdminError, RejectionKind};
 use crate::platform::Platform;
 
 /// Carries out `plan`. `admin` may be missing where no step needs it.
@@ -17,8 +17,8 @@ pub async fn apply(
 ) -> Outcome {
     let mut outcome = Outcome::default();
     for step in &plan.steps {
-        match perform(group, step, admin, platform, &mut outcome).await {
-            Ok(()) => outcome.done.push(step.clone()),
+        match execute(group, step, admin, platform, &mut outcome).await {
+            Ok(()) => outcome.applied.push(step.clone()),
             Err(failure) => {
                 outcome.failure = Some(failure);
                 break;
@@ -28,7 +28,7 @@ pub async fn apply(
     outcome
 }
 
-async fn perform(
+async fn execute(
     group: &ConsumerGroup,
     step: &Step,
     admin: Option<&dyn Admin>,
@@ -36,65 +36,68 @@ async fn perform(
     outcome: &mut Outcome,
 ) -> Result<(), Failure> {
     let retry =
-        |message: String| Failure::Retry(Refused { reason: GroupReason::StepFailed, message });
-    if let Step::Release = step {
+        |message: String| Failure::Retry(Rejection { reason: GroupReason::StepFailed, message });
+    if let Step::RemoveFinalizer = step {
         let key: Key = crds::resource::key(Kind::ConsumerGroup, &group.metadata);
-        return platform.release(&key).await.map_err(|e| retry(e.to_string()));
+        return platform.remove_finalizer(&key).await.map_err(|e| retry(e.to_string()));
     }
     let Some(admin) = admin else {
         let message = "the brokers are not responding".to_owned();
-        return Err(Failure::Retry(Refused { reason: GroupReason::ClusterNotReady, message }));
+        return Err(Failure::Retry(Rejection { reason: GroupReason::ClusterNotReady, message }));
     };
     match step {
         Step::Configure(changes) => {
             let cluster = cluster_key(&group.spec.cluster_ref, &group.metadata);
             // A group that outlives its Cluster keeps its settings too.
             if group.metadata.deletion_timestamp.is_some()
-                && !platform.stays(&cluster).await.map_err(|e| retry(e.to_string()))?
+                && !platform.cluster_exists(&cluster).await.map_err(|e| retry(e.to_string()))?
             {
                 return Ok(());
             }
             admin
                 .alter_group_config(group.group_id(), changes.clone())
                 .await
-                .map_err(|e| failed(&e))
+                .map_err(|e| to_failure(&e))
         }
         Step::CreateQueue => {
             admin.create_queue(group.group_id()).await.map_err(|e| retry(e.to_string()))
         }
         Step::Reset(reset) => {
-            let done = admin.reset_group_offsets(reset.clone()).await.map_err(|e| failed(&e))?;
-            outcome.reset = Some(done);
+            let result =
+                admin.reset_group_offsets(reset.clone()).await.map_err(|e| to_failure(&e))?;
+            outcome.reset = Some(result);
             Ok(())
         }
         Step::DeleteGroup => {
             let cluster = cluster_key(&group.spec.cluster_ref, &group.metadata);
             // A group outlives its Cluster, as topics do.
-            match platform.stays(&cluster).await.map_err(|e| retry(e.to_string()))? {
-                true => admin.delete_group(group.group_id()).await.map_err(|e| failed(&e)),
+            match platform.cluster_exists(&cluster).await.map_err(|e| retry(e.to_string()))? {
+                true => admin.delete_group(group.group_id()).await.map_err(|e| to_failure(&e)),
                 false => Ok(()),
             }
         }
-        Step::Release => Ok(()),
+        Step::RemoveFinalizer => Ok(()),
     }
 }
 
-fn failed(error: &AdminError) -> Failure {
-    let retry = |reason| Failure::Retry(Refused { reason, message: error.to_string() });
+fn to_failure(error: &AdminError) -> Failure {
+    let retry = |reason| Failure::Retry(Rejection { reason, message: error.to_string() });
     match error {
         AdminError::Unreachable(_) => retry(GroupReason::ClusterNotReady),
-        AdminError::Refused { why, message } => match why {
-            Refusal::GroupNotEmpty => Failure::GroupNotEmpty,
-            Refusal::GroupNotFound | Refusal::UnknownTopic => Failure::Rejected(message.clone()),
-            Refusal::InvalidConfig => retry(GroupReason::InvalidSpec),
-            Refusal::TopicExists
-            | Refusal::InvalidTopic
-            | Refusal::InvalidPartitions
-            | Refusal::InvalidReplicas
-            | Refusal::Forbidden
-            | Refusal::QuorumLost
-            | Refusal::NotNow
-            | Refusal::Other(_) => retry(GroupReason::StepFailed),
+        AdminError::Rejected { kind, message } => match kind {
+            RejectionKind::GroupNotEmpty => Failure::GroupNotEmpty,
+            RejectionKind::GroupNotFound | RejectionKind::UnknownTopic => {
+                Failure::Rejected(message.clone())
+            }
+            RejectionKind::InvalidConfig => retry(GroupReason::InvalidSpec),
+            RejectionKind::TopicExists
+            | RejectionKind::InvalidTopic
+            | RejectionKind::InvalidPartitions
+            | RejectionKind::InvalidReplicas
+            | RejectionKind::Forbidden
+            | RejectionKind::QuorumLost
+            | RejectionKind::DisruptionDenied
+            | RejectionKind::Other(_) => retry(GroupReason::StepFailed),
         },
     }
 }

@@ -26,49 +26,51 @@ impl Position {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Progress {
     committed: BTreeMap<Partition, i64>,
-    moved_ms: i64,
+    progressed_ms: i64,
 }
 
 impl Progress {
     /// Starts from what the last status said, so that a restart of the operator ends no stall.
-    pub fn since(moved_ms: i64) -> Self {
-        Self { committed: BTreeMap::new(), moved_ms }
+    pub fn new(progressed_ms: i64) -> Self {
+        Self { committed: BTreeMap::new(), progressed_ms }
     }
 
     /// When a committed offset last moved, as far as is known; 0 if it is not.
-    pub fn moved_ms(&self) -> i64 {
-        self.moved_ms
+    pub fn progressed_ms(&self) -> i64 {
+        self.progressed_ms
     }
 
     /// Looks at the positions; gives when a committed offset last moved, or there was nothing to read.
     pub fn update(&mut self, positions: &BTreeMap<Partition, Position>, now_ms: i64) -> i64 {
         let committed: BTreeMap<Partition, i64> = positions
             .iter()
-            .filter_map(|(partition, at)| at.committed.map(|it| (partition.clone(), it)))
+            .filter_map(|(partition, position)| {
+                position.committed.map(|it| (partition.clone(), it))
+            })
             .collect();
-        let is_first_look = self.committed.is_empty() && self.moved_ms > 0;
-        let nothing_to_read = positions.values().all(|at| at.lag().unwrap_or(0) == 0);
-        if nothing_to_read || (committed != self.committed && !is_first_look) {
-            self.moved_ms = now_ms;
+        let is_first_update = self.committed.is_empty() && self.progressed_ms > 0;
+        let is_caught_up = positions.values().all(|position| position.lag().unwrap_or(0) == 0);
+        if is_caught_up || (committed != self.committed && !is_first_update) {
+            self.progressed_ms = now_ms;
         }
         self.committed = committed;
-        self.moved_ms
+        self.progressed_ms
     }
 }
 
 /// The sums over all partitions, and the topics with the largest lag. `before` is the total that was
 /// written last.
-pub fn lag_of(
+pub fn summarize_lag(
     positions: &BTreeMap<Partition, Position>,
-    before: Option<i64>,
+    previous_total: Option<i64>,
 ) -> (Lag, Vec<GroupTopic>) {
     let mut lag = Lag::default();
     let mut topics: BTreeMap<&str, GroupTopic> = BTreeMap::new();
-    for (partition, at) in positions {
+    for (partition, position) in positions {
         let topic = topics.entry(&partition.topic).or_default();
         topic.name.clone_from(&partition.topic);
         topic.partitions += 1;
-        let Some(records) = at.lag() else {
+        let Some(records) = position.lag() else {
             lag.uncommitted += 1;
             continue;
         };
@@ -80,9 +82,9 @@ pub fn lag_of(
             lag.max_partition = Some(partition.to_string());
         }
     }
-    lag.trend = match before {
-        Some(before) if lag.total > before => Trend::Growing,
-        Some(before) if lag.total < before => Trend::Draining,
+    lag.trend = match previous_total {
+        Some(previous_total) if lag.total > previous_total => Trend::Growing,
+        Some(previous_total) if lag.total < previous_total => Trend::Draining,
         Some(_) | None => Trend::Flat,
     };
     let mut topics: Vec<GroupTopic> = topics.into_values().collect();
@@ -95,26 +97,26 @@ pub fn lag_of(
 mod tests {
     use super::*;
 
-    fn at(start: i64, end: i64, committed: Option<i64>) -> Position {
+    fn position_of(start: i64, end: i64, committed: Option<i64>) -> Position {
         Position { start, end, committed, has_only_markers: false, queue_lag: None }
     }
 
     #[test]
-    fn lag_counts_what_can_still_be_read() {
-        assert_eq!(at(0, 10, Some(4)).lag(), Some(6));
-        assert_eq!(at(8, 10, Some(4)).lag(), Some(2), "retention dropped 4 to 7");
-        assert_eq!(at(0, 10, Some(12)).lag(), Some(0), "the log was truncated");
-        assert_eq!(at(0, 10, None).lag(), None);
+    fn lag_counts_only_retained_records() {
+        assert_eq!(position_of(0, 10, Some(4)).lag(), Some(6));
+        assert_eq!(position_of(8, 10, Some(4)).lag(), Some(2), "retention dropped 4 to 7");
+        assert_eq!(position_of(0, 10, Some(12)).lag(), Some(0), "the log was truncated");
+        assert_eq!(position_of(0, 10, None).lag(), None);
     }
 
     #[test]
-    fn sums_name_the_worst_partition_and_count_the_uncommitted() {
+    fn summary_names_the_worst_partition_and_counts_uncommitted_ones() {
         let positions = BTreeMap::from([
-            (Partition::new("a", 0), at(0, 10, Some(10))),
-            (Partition::new("a", 1), at(0, 10, Some(3))),
-            (Partition::new("b", 0), at(0, 5, None)),
+            (Partition::new("a", 0), position_of(0, 10, Some(10))),
+            (Partition::new("a", 1), position_of(0, 10, Some(3))),
+            (Partition::new("b", 0), position_of(0, 5, None)),
         ]);
-        let (lag, topics) = lag_of(&positions, Some(20));
+        let (lag, topics) = summarize_lag(&positions, Some(20));
         assert_eq!((lag.total, lag.max, lag.uncommitted), (7, 7, 1));
         assert_eq!(lag.max_partition.as_deref(), Some("a-1"));
         assert_eq!(lag.trend, Trend::Draining);
@@ -123,17 +125,17 @@ mod tests {
     }
 
     #[test]
-    fn progress_is_the_time_of_the_last_move_or_of_nothing_to_read() {
+    fn progress_time_is_the_last_commit_or_zero_lag() {
         let mut progress = Progress::default();
-        let look = |committed, end| {
-            BTreeMap::from([(Partition::new("a", 0), at(0, end, Some(committed)))])
+        let positions = |committed, end| {
+            BTreeMap::from([(Partition::new("a", 0), position_of(0, end, Some(committed)))])
         };
-        assert_eq!(progress.update(&look(1, 10), 100), 100);
-        assert_eq!(progress.update(&look(1, 20), 200), 100, "the log grew, the group stands");
-        assert_eq!(progress.update(&look(2, 20), 300), 300);
-        assert_eq!(progress.update(&look(20, 20), 400), 400);
-        assert_eq!(progress.update(&look(20, 20), 500), 500, "nothing to read is no stall");
-        let mut restarted = Progress::since(100);
-        assert_eq!(restarted.update(&look(1, 10), 900), 100, "a restart ends no stall");
+        assert_eq!(progress.update(&positions(1, 10), 100), 100);
+        assert_eq!(progress.update(&positions(1, 20), 200), 100, "the log grew, the group stands");
+        assert_eq!(progress.update(&positions(2, 20), 300), 300);
+        assert_eq!(progress.update(&positions(20, 20), 400), 400);
+        assert_eq!(progress.update(&positions(20, 20), 500), 500, "nothing to read is no stall");
+        let mut restarted = Progress::new(100);
+        assert_eq!(restarted.update(&positions(1, 10), 900), 100, "a restart ends no stall");
     }
 }

@@ -17,8 +17,8 @@ use std::collections::BTreeMap;
 
 use crds::consumer_group::{GroupReason, LastReset};
 
-use crate::cluster::ClusterSeen;
-use crate::kafka::{AdminError, GroupFacts, GroupReset, Partition, ResetDone};
+use crate::cluster::ClusterState;
+use crate::kafka::{AdminError, GroupDescription, GroupReset, Partition, ResetResult};
 
 mod apply;
 mod lag;
@@ -29,37 +29,37 @@ mod resolve;
 mod status;
 
 pub use apply::apply;
-pub use lag::{Progress, lag_of};
-pub use observe::{behind_since, observe};
+pub use lag::{Progress, summarize_lag};
+pub use observe::{observe, oldest_unread_timestamp};
 pub use plan::plan;
-pub use queue::QueueSeen;
+pub use queue::ObservedQueue;
 pub use resolve::resolve;
 pub(crate) use status::LAG_HEALTHY;
-pub use status::{status, worth_writing};
+pub use status::{needs_update, status};
 
 /// What was seen.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Observed {
     /// Whether the group's Cluster can be asked.
-    pub cluster: ClusterSeen,
+    pub cluster: ClusterState,
     /// The group, if it exists.
-    pub group: Option<GroupFacts>,
+    pub group: Option<GroupDescription>,
     /// All partitions of the topics that the group has committed offsets for, and of those that an open
     /// reset names.
     pub positions: BTreeMap<Partition, Position>,
     /// What an open reset needs to know; `None` if no reset is open.
-    pub reset: Option<ResetSeen>,
+    pub reset: Option<ObservedReset>,
     /// A member has committed an old position again since the reset was done.
     pub is_overwritten: bool,
     /// Set while the resource declares a queue, or has yet to remove its settings.
-    pub queue: Option<QueueSeen>,
+    pub queue: Option<ObservedQueue>,
 }
 
 impl Observed {
     /// The brokers stopped answering half-way: nothing is known.
     pub(crate) fn unreachable(error: &AdminError) -> Self {
         Self {
-            cluster: ClusterSeen::NotReady(error.to_string()),
+            cluster: ClusterState::NotReady(error.to_string()),
             group: None,
             positions: BTreeMap::new(),
             reset: None,
@@ -86,15 +86,15 @@ pub struct Position {
 
 /// What an open reset needs to know.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ResetSeen {
+pub struct ObservedReset {
     /// When this reset was seen first, milliseconds since the Unix epoch.
     pub started_ms: i64,
     /// What it did, if the group's journal has its token.
-    pub done: Option<ResetDone>,
+    pub result: Option<ResetResult>,
     /// What the reset to be undone did, if the group's journal has that.
-    pub undo: Option<ResetDone>,
+    pub to_undo: Option<ResetResult>,
     /// The offsets at the wanted time.
-    pub at_time: BTreeMap<Partition, i64>,
+    pub offsets_at_time: BTreeMap<Partition, i64>,
 }
 
 /// What to do, and what to say of the reset.
@@ -103,7 +103,7 @@ pub struct Plan {
     /// In this order.
     pub steps: Vec<Step>,
     /// What was declared and is not done.
-    pub refusals: Vec<Refused>,
+    pub rejections: Vec<Rejection>,
     /// What becomes of the reset; `None` if there is none, or its end was reached before.
     pub reset: Option<ResetPlan>,
 }
@@ -112,11 +112,11 @@ pub struct Plan {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ResetPlan {
     /// It waits for the members to leave.
-    Pending(Moves),
+    Pending(OffsetChanges),
     /// It was asked for as a dry run.
-    Planned(Moves),
+    Planned(OffsetChanges),
     /// It is carried out in this pass.
-    Apply(Moves),
+    Apply(OffsetChanges),
     /// The journal says that it was carried out, and where the group stood before.
     Complete(BTreeMap<Partition, Option<i64>>),
     /// It was carried out, and a member has committed an old position again.
@@ -126,7 +126,7 @@ pub enum ResetPlan {
 }
 
 /// The committed offset before and after, for each partition.
-pub type Moves = BTreeMap<Partition, (Option<i64>, i64)>;
+pub type OffsetChanges = BTreeMap<Partition, (Option<i64>, i64)>;
 
 /// One step. Each may be repeated.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -140,12 +140,12 @@ pub enum Step {
     /// Delete the group and its offsets.
     DeleteGroup,
     /// Let the resource go.
-    Release,
+    RemoveFinalizer,
 }
 
 /// Something that was declared and is not done.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Refused {
+pub struct Rejection {
     /// In one word.
     pub reason: GroupReason,
     /// In a sentence, with a hint.
@@ -156,9 +156,9 @@ pub struct Refused {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Outcome {
     /// The steps that were done.
-    pub done: Vec<Step>,
+    pub applied: Vec<Step>,
     /// What the reset did.
-    pub reset: Option<ResetDone>,
+    pub reset: Option<ResetResult>,
     /// Why the next step was not done.
     pub failure: Option<Failure>,
 }
@@ -171,10 +171,10 @@ pub enum Failure {
     /// The coordinator said no for good: the reset is rejected.
     Rejected(String),
     /// Anything else: it is tried again.
-    Retry(Refused),
+    Retry(Rejection),
 }
 
 /// The reset that a status remembers, if it is the one with this token.
-fn remembered<'a>(last: Option<&'a LastReset>, token: &str) -> Option<&'a LastReset> {
+fn matching_reset<'a>(last: Option<&'a LastReset>, token: &str) -> Option<&'a LastReset> {
     last.filter(|it| it.token == token)
 }

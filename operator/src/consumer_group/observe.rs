@@ -6,14 +6,14 @@ use std::rc::Rc;
 use crds::ConsumerGroup;
 use crds::consumer_group::{GroupType, Reset, ResetPhase};
 
-use super::plan::open_reset;
-use super::{Observed, Position, ResetSeen, queue, remembered};
-use crate::cluster::ClusterSeen;
+use super::plan::unfinished_reset;
+use super::{Observed, ObservedReset, Position, matching_reset, queue};
+use crate::cluster::ClusterState;
 use crate::kafka::{Admin, AdminError, OffsetAt, Partition};
-use crate::now::{Now, millis};
+use crate::now::{Now, parse_rfc3339};
 
 /// How long after a reset it is looked whether a member has overwritten it.
-const WATCHED_MS: i64 = 600_000;
+const OVERWRITE_CHECK_MS: i64 = 600_000;
 
 /// Looks at the group, its offsets, and what an open reset needs. `admin` is the way to its Cluster, if
 /// there is one.
@@ -22,11 +22,11 @@ const WATCHED_MS: i64 = 600_000;
 /// When the brokers stop answering half-way; what was seen is not enough to plan with.
 pub async fn observe(
     group: &ConsumerGroup,
-    cluster: ClusterSeen,
+    cluster: ClusterState,
     admin: Option<Rc<dyn Admin>>,
     now: Now,
 ) -> Result<Observed, AdminError> {
-    let mut seen = Observed {
+    let mut observed = Observed {
         cluster,
         group: None,
         positions: BTreeMap::new(),
@@ -34,44 +34,44 @@ pub async fn observe(
         is_overwritten: false,
         queue: None,
     };
-    let Some(admin) = admin else { return Ok(seen) };
+    let Some(admin) = admin else { return Ok(observed) };
     let id = group.group_id();
-    seen.group = admin.describe_group(id.clone()).await?;
-    seen.queue = queue::observe(group, admin.as_ref()).await?;
-    let mut queued = BTreeMap::new();
-    let committed = if seen.group.as_ref().is_some_and(|it| it.kind == GroupType::Share) {
-        queued = admin.queue_offsets(id).await?;
-        queued.iter().map(|(at, it)| (at.clone(), it.start)).collect()
+    observed.group = admin.describe_group(id.clone()).await?;
+    observed.queue = queue::observe(group, admin.as_ref()).await?;
+    let mut share_offsets = BTreeMap::new();
+    let committed = if observed.group.as_ref().is_some_and(|it| it.kind == GroupType::Share) {
+        share_offsets = admin.queue_offsets(id).await?;
+        share_offsets.iter().map(|(partition, it)| (partition.clone(), it.start)).collect()
     } else {
         admin.committed_offsets(id).await?
     };
-    let open = open_reset(group);
+    let pending = unfinished_reset(group);
     let names: BTreeSet<String> = committed
         .keys()
         .map(|partition| partition.topic.clone())
-        .chain(open.iter().flat_map(|reset| reset.topics.iter().map(|topic| topic.name.clone())))
+        .chain(pending.iter().flat_map(|reset| reset.topics.iter().map(|topic| topic.name.clone())))
         .collect();
-    seen.positions = positions(admin.as_ref(), names, &committed).await?;
-    for (at, position) in &mut seen.positions {
-        position.queue_lag = queued.get(at).and_then(|it| it.lag);
+    observed.positions = positions(admin.as_ref(), names, &committed).await?;
+    for (partition, position) in &mut observed.positions {
+        position.queue_lag = share_offsets.get(partition).and_then(|it| it.lag);
     }
-    if let Some(reset) = open {
-        seen.reset = Some(observe_reset(group, reset, &seen, admin.as_ref(), now).await?);
-    } else if let Some(token) = watched_reset(group, now) {
-        let done = admin.find_group_reset(group.group_id(), token.to_owned()).await?;
-        seen.is_overwritten = done.is_some_and(|done| done.is_overwritten);
+    if let Some(reset) = pending {
+        observed.reset = Some(observe_reset(group, reset, &observed, admin.as_ref(), now).await?);
+    } else if let Some(token) = recent_reset(group, now) {
+        let result = admin.find_group_reset(group.group_id(), token.to_owned()).await?;
+        observed.is_overwritten = result.is_some_and(|result| result.is_overwritten);
     }
-    Ok(seen)
+    Ok(observed)
 }
 
 /// The reset that was done a short while ago: a client that did not notice may still commit over it.
-fn watched_reset(group: &ConsumerGroup, now: Now) -> Option<&str> {
+fn recent_reset(group: &ConsumerGroup, now: Now) -> Option<&str> {
     let reset = group.spec.reset.as_ref()?;
     let last = group.status.as_ref().and_then(|status| status.last_reset.as_ref());
-    let last = remembered(last, &reset.token)?;
-    let finished_ms = last.finished_at.as_deref().and_then(millis)?;
-    let is_fresh = now.wall_ms.saturating_sub(finished_ms) <= WATCHED_MS;
-    (last.phase == ResetPhase::Complete && is_fresh).then_some(&*reset.token)
+    let last = matching_reset(last, &reset.token)?;
+    let finished_ms = last.finished_at.as_deref().and_then(parse_rfc3339)?;
+    let is_recent = now.wall_ms.saturating_sub(finished_ms) <= OVERWRITE_CHECK_MS;
+    (last.phase == ResetPhase::Complete && is_recent).then_some(&*reset.token)
 }
 
 async fn positions(
@@ -83,15 +83,18 @@ async fn positions(
         return Ok(BTreeMap::new());
     }
     let topics = admin.describe_topics(names).await?;
-    let all: BTreeSet<Partition> = topics
+    let partitions: BTreeSet<Partition> = topics
         .iter()
-        .flat_map(|(name, facts)| (0..facts.partitions).map(move |at| Partition::new(name, at)))
+        .flat_map(|(name, description)| {
+            (0..description.partitions).map(move |partition| Partition::new(name, partition))
+        })
         .collect();
-    let starts = admin.offsets(OffsetAt::Start, all.clone()).await?;
-    let ends = admin.offsets(OffsetAt::End, all).await?;
-    let unread =
-        committed.iter().filter_map(|(at, from)| Some((at.clone(), *from..*ends.get(at)?)));
-    let only_markers = admin.only_markers(unread.collect()).await?;
+    let starts = admin.offsets(OffsetAt::Start, partitions.clone()).await?;
+    let ends = admin.offsets(OffsetAt::End, partitions).await?;
+    let unread = committed
+        .iter()
+        .filter_map(|(partition, from)| Some((partition.clone(), *from..*ends.get(partition)?)));
+    let only_markers = admin.marker_only_partitions(unread.collect()).await?;
     Ok(starts
         .into_iter()
         .filter_map(|(partition, start)| {
@@ -105,20 +108,20 @@ async fn positions(
 
 /// When the oldest record that the group has not read was written, milliseconds since the Unix epoch, if that can be
 /// told: brokers of the version before this operator's cannot.
-pub async fn behind_since(
+pub async fn oldest_unread_timestamp(
     positions: &BTreeMap<Partition, Position>,
     admin: &dyn Admin,
 ) -> Option<i64> {
-    let unread = |(partition, at): (&Partition, &Position)| {
-        let first = at.committed?.max(at.start);
-        (at.lag()? > 0).then(|| (partition.clone(), first))
+    let unread = |(partition, position): (&Partition, &Position)| {
+        let first = position.committed?.max(position.start);
+        (position.lag()? > 0).then(|| (partition.clone(), first))
     };
     let unread: BTreeMap<Partition, i64> = positions.iter().filter_map(unread).collect();
     if unread.is_empty() {
         return None;
     }
-    let written = admin.timestamps(unread).await;
-    written
+    let timestamps = admin.timestamps(unread).await;
+    timestamps
         .inspect_err(|error| tracing::debug!(%error, "cannot determine a group's time lag"))
         .ok()?
         .into_values()
@@ -128,31 +131,32 @@ pub async fn behind_since(
 async fn observe_reset(
     group: &ConsumerGroup,
     reset: &Reset,
-    seen: &Observed,
+    observed: &Observed,
     admin: &dyn Admin,
     now: Now,
-) -> Result<ResetSeen, AdminError> {
+) -> Result<ObservedReset, AdminError> {
     let last = group.status.as_ref().and_then(|status| status.last_reset.as_ref());
-    let started_ms =
-        remembered(last, &reset.token).and_then(|it| millis(&it.started_at)).unwrap_or(now.wall_ms);
+    let started_ms = matching_reset(last, &reset.token)
+        .and_then(|it| parse_rfc3339(&it.started_at))
+        .unwrap_or(now.wall_ms);
     let id = group.group_id();
-    let mut open = ResetSeen { started_ms, ..ResetSeen::default() };
-    open.done = admin.find_group_reset(id.clone(), reset.token.clone()).await?;
-    if open.done.is_some() {
-        return Ok(open);
+    let mut state = ObservedReset { started_ms, ..ObservedReset::default() };
+    state.result = admin.find_group_reset(id.clone(), reset.token.clone()).await?;
+    if state.result.is_some() {
+        return Ok(state);
     }
     if let Some(token) = &reset.to.snapshot {
-        open.undo = admin.find_group_reset(id, token.clone()).await?;
+        state.to_undo = admin.find_group_reset(id, token.clone()).await?;
     }
     // A target that cannot be read was refused by the schema, or is by `resolve`.
     let time = match (&reset.to.timestamp, &reset.to.ago) {
-        (Some(timestamp), _) => millis(timestamp),
+        (Some(timestamp), _) => parse_rfc3339(timestamp),
         (None, Some(ago)) => ago.millis().ok().map(|ms| started_ms.saturating_sub(ms)),
         (None, None) => None,
     };
     if let Some(time) = time {
-        let all = seen.positions.keys().cloned().collect();
-        open.at_time = admin.offsets(OffsetAt::Time(time), all).await?;
+        let partitions = observed.positions.keys().cloned().collect();
+        state.offsets_at_time = admin.offsets(OffsetAt::Time(time), partitions).await?;
     }
-    Ok(open)
+    Ok(state)
 }

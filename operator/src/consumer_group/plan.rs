@@ -7,9 +7,10 @@ use crds::consumer_group::{
 };
 
 use super::{
-    Moves, Observed, Plan, Refused, ResetPlan, ResetSeen, Step, queue, remembered, resolve,
+    Observed, ObservedReset, OffsetChanges, Plan, Rejection, ResetPlan, Step, matching_reset,
+    queue, resolve,
 };
-use crate::cluster::ClusterSeen;
+use crate::cluster::ClusterState;
 use crate::kafka::GroupReset;
 use crate::now::Now;
 use crate::tenancy::DenialReason;
@@ -18,10 +19,10 @@ use crate::tenancy::DenialReason;
 const DEFAULT_DEADLINE_MS: i64 = 3_600_000;
 
 /// Whether the group's reset, if it has one, has not reached its end yet.
-pub(super) fn open_reset(group: &ConsumerGroup) -> Option<&Reset> {
+pub(super) fn unfinished_reset(group: &ConsumerGroup) -> Option<&Reset> {
     let reset = group.spec.reset.as_ref()?;
     let last = group.status.as_ref().and_then(|status| status.last_reset.as_ref());
-    match remembered(last, &reset.token).map(|it| it.phase) {
+    match matching_reset(last, &reset.token).map(|it| it.phase) {
         None | Some(ResetPhase::Pending | ResetPhase::Applying) => Some(reset),
         Some(
             ResetPhase::Planned
@@ -33,86 +34,90 @@ pub(super) fn open_reset(group: &ConsumerGroup) -> Option<&Reset> {
 }
 
 /// What to do so that the group's offsets are as declared.
-pub fn plan(group: &ConsumerGroup, seen: &Observed, now: Now) -> Plan {
-    let is_going = group.metadata.deletion_timestamp.is_some();
+pub fn plan(group: &ConsumerGroup, observed: &Observed, now: Now) -> Plan {
+    let is_deleting = group.metadata.deletion_timestamp.is_some();
     if group.spec.paused {
         // Whoever is paused and goes leaves the group as it is.
-        let steps = if is_going { vec![Step::Release] } else { Vec::new() };
+        let steps = if is_deleting { vec![Step::RemoveFinalizer] } else { Vec::new() };
         return Plan { steps, ..Plan::default() };
     }
-    if is_going {
-        return plan_deletion(group, seen);
+    if is_deleting {
+        return plan_deletion(group, observed);
     }
-    match &seen.cluster {
-        ClusterSeen::NotFound => {
-            return refuse(
+    match &observed.cluster {
+        ClusterState::NotFound => {
+            return reject(
                 GroupReason::ClusterNotFound,
                 format!("Cluster {} does not exist", group.spec.cluster_ref.name),
             );
         }
-        ClusterSeen::Denied(denial) => {
+        ClusterState::Denied(denial) => {
             let reason = match denial.reason {
                 DenialReason::NamespaceNotAllowed => GroupReason::NamespaceNotAllowed,
                 DenialReason::GrantExceeded => GroupReason::GrantExceeded,
                 DenialReason::Conflict => GroupReason::Conflict,
             };
-            return refuse(reason, denial.message.clone());
+            return reject(reason, denial.message.clone());
         }
-        ClusterSeen::NotReady(why) => return refuse(GroupReason::ClusterNotReady, why.clone()),
-        ClusterSeen::Ready { .. } => {}
+        ClusterState::NotReady(message) => {
+            return reject(GroupReason::ClusterNotReady, message.clone());
+        }
+        ClusterState::Ready { .. } => {}
     }
-    let first = match queue::plan(group, seen) {
+    let queue_steps = match queue::plan(group, observed) {
         Ok(steps) => steps,
-        Err(refused) => return refuse(refused.reason, refused.message),
+        Err(rejection) => return reject(rejection.reason, rejection.message),
     };
-    let mut plan = match (open_reset(group), &seen.reset) {
-        (Some(reset), Some(open)) => plan_reset(group, reset, seen, open, now),
-        _ if seen.is_overwritten => of_reset(ResetPlan::Overwritten),
+    let mut plan = match (unfinished_reset(group), &observed.reset) {
+        (Some(reset), Some(state)) => plan_reset(group, reset, observed, state, now),
+        _ if observed.is_overwritten => with_reset(ResetPlan::Overwritten),
         _ => Plan::default(),
     };
-    plan.steps.splice(..0, first);
+    plan.steps.splice(..0, queue_steps);
     plan
 }
 
 fn plan_reset(
     group: &ConsumerGroup,
     reset: &Reset,
-    seen: &Observed,
-    open: &ResetSeen,
+    observed: &Observed,
+    state: &ObservedReset,
     now: Now,
 ) -> Plan {
-    if let Some(done) = &open.done {
-        return of_reset(ResetPlan::Complete(done.previous.clone()));
+    if let Some(result) = &state.result {
+        return with_reset(ResetPlan::Complete(result.previous.clone()));
     }
-    if reset.must_exist && group.spec.queue.is_none() && !exists(seen) {
-        return rejected(format!(
+    if reset.must_exist && group.spec.queue.is_none() && !exists(observed) {
+        return reject_reset(format!(
             "group {} does not exist; hint: to create it, set mustExist: false and list its topics",
             group.group_id()
         ));
     }
-    let moves = match resolve(reset, seen, open) {
-        Ok(moves) => moves,
-        Err(why) => return rejected(why),
+    let changes = match resolve(reset, observed, state) {
+        Ok(changes) => changes,
+        Err(message) => return reject_reset(message),
     };
     if reset.dry_run {
-        return of_reset(ResetPlan::Planned(moves));
+        return with_reset(ResetPlan::Planned(changes));
     }
-    let members = seen.group.as_ref().map_or(0, |it| it.members);
+    let members = observed.group.as_ref().map_or(0, |it| it.members);
     match reset.when_active {
-        WhenActive::Fence => apply(group, reset, true, moves),
-        WhenActive::Wait | WhenActive::Fail if members == 0 => apply(group, reset, false, moves),
-        WhenActive::Fail => rejected(format!(
+        WhenActive::Fence => plan_apply(group, reset, true, changes),
+        WhenActive::Wait | WhenActive::Fail if members == 0 => {
+            plan_apply(group, reset, false, changes)
+        }
+        WhenActive::Fail => reject_reset(format!(
             "the group has {members} member{}; hint: stop them, or use whenActive: Wait or Fence",
             if members == 1 { "" } else { "s" }
         )),
-        WhenActive::Wait => match waited_too_long(reset, open, now) {
-            Some(why) => rejected(why),
-            None => of_reset(ResetPlan::Pending(moves)),
+        WhenActive::Wait => match deadline_error(reset, state, now) {
+            Some(message) => reject_reset(message),
+            None => with_reset(ResetPlan::Pending(changes)),
         },
     }
 }
 
-fn waited_too_long(reset: &Reset, open: &ResetSeen, now: Now) -> Option<String> {
+fn deadline_error(reset: &Reset, state: &ObservedReset, now: Now) -> Option<String> {
     let deadline_ms = match &reset.deadline {
         Some(span) => match span.millis() {
             Ok(ms) => ms,
@@ -120,47 +125,49 @@ fn waited_too_long(reset: &Reset, open: &ResetSeen, now: Now) -> Option<String> 
         },
         None => DEFAULT_DEADLINE_MS,
     };
-    (now.wall_ms.saturating_sub(open.started_ms) >= deadline_ms).then(|| {
+    (now.wall_ms.saturating_sub(state.started_ms) >= deadline_ms).then(|| {
         "the members did not leave before the deadline; hint: stop them and set a new token, or \
          use whenActive: Fence"
             .to_owned()
     })
 }
 
-fn apply(group: &ConsumerGroup, reset: &Reset, fence: bool, moves: Moves) -> Plan {
+fn plan_apply(group: &ConsumerGroup, reset: &Reset, fence: bool, changes: OffsetChanges) -> Plan {
     let step = Step::Reset(GroupReset {
         group: group.group_id(),
         token: reset.token.clone(),
         fence,
-        to: moves.iter().map(|(partition, (_, to))| (partition.clone(), *to)).collect(),
+        offsets: changes.iter().map(|(partition, (_, to))| (partition.clone(), *to)).collect(),
     });
-    let reset = Some(ResetPlan::Apply(moves));
-    Plan { steps: vec![step], refusals: Vec::new(), reset }
+    let reset = Some(ResetPlan::Apply(changes));
+    Plan { steps: vec![step], rejections: Vec::new(), reset }
 }
 
-fn plan_deletion(group: &ConsumerGroup, seen: &Observed) -> Plan {
+fn plan_deletion(group: &ConsumerGroup, observed: &Observed) -> Plan {
     let is_deleted = group.spec.deletion_policy == GroupDeletionPolicy::DeleteGroup;
-    let unset = seen.queue.as_ref().filter(|_| is_deleted).and_then(|it| it.configure(None));
-    let release = |first: Option<Step>| Plan {
-        steps: first.into_iter().chain(unset).chain([Step::Release]).collect(),
+    let unset = observed.queue.as_ref().filter(|_| is_deleted).and_then(|it| it.configure(None));
+    let release = |queue_steps: Option<Step>| Plan {
+        steps: queue_steps.into_iter().chain(unset).chain([Step::RemoveFinalizer]).collect(),
         ..Plan::default()
     };
     match group.spec.deletion_policy {
         GroupDeletionPolicy::Retain => return release(None),
         GroupDeletionPolicy::DeleteGroup => {}
     }
-    match &seen.cluster {
-        ClusterSeen::NotFound | ClusterSeen::Denied(_) => release(None),
-        ClusterSeen::NotReady(why) => refuse(GroupReason::ClusterNotReady, why.clone()),
-        ClusterSeen::Ready { .. } => match &seen.group {
+    match &observed.cluster {
+        ClusterState::NotFound | ClusterState::Denied(_) => release(None),
+        ClusterState::NotReady(message) => reject(GroupReason::ClusterNotReady, message.clone()),
+        ClusterState::Ready { .. } => match &observed.group {
             None => release(None),
             // It never managed a group of another type.
-            Some(facts) if group.spec.queue.is_some() && facts.kind != GroupType::Share => {
+            Some(description)
+                if group.spec.queue.is_some() && description.kind != GroupType::Share =>
+            {
                 release(None)
             }
-            Some(facts) if facts.members > 0 => refuse(
+            Some(description) if description.members > 0 => reject(
                 GroupReason::NotEmpty,
-                format!("the group has {} members; hint: stop them", facts.members),
+                format!("the group has {} members; hint: stop them", description.members),
             ),
             Some(_) => release(Some(Step::DeleteGroup)),
         },
@@ -168,8 +175,8 @@ fn plan_deletion(group: &ConsumerGroup, seen: &Observed) -> Plan {
 }
 
 /// A group that only stores offsets exists, too.
-fn exists(seen: &Observed) -> bool {
-    let is_there = |state: GroupState| match state {
+fn exists(observed: &Observed) -> bool {
+    let is_live = |state: GroupState| match state {
         GroupState::Dead | GroupState::NotFound => false,
         GroupState::Empty
         | GroupState::PreparingRebalance
@@ -179,18 +186,18 @@ fn exists(seen: &Observed) -> bool {
         | GroupState::NotReady
         | GroupState::Stable => true,
     };
-    seen.group.as_ref().is_some_and(|it| is_there(it.state))
-        || seen.positions.values().any(|at| at.committed.is_some())
+    observed.group.as_ref().is_some_and(|it| is_live(it.state))
+        || observed.positions.values().any(|position| position.committed.is_some())
 }
 
-fn of_reset(reset: ResetPlan) -> Plan {
+fn with_reset(reset: ResetPlan) -> Plan {
     Plan { reset: Some(reset), ..Plan::default() }
 }
 
-fn rejected(why: String) -> Plan {
-    of_reset(ResetPlan::Rejected(why))
+fn reject_reset(message: String) -> Plan {
+    with_reset(ResetPlan::Rejected(message))
 }
 
-fn refuse(reason: GroupReason, message: String) -> Plan {
-    Plan { refusals: vec![Refused { reason, message }], ..Plan::default() }
+fn reject(reason: GroupReason, message: String) -> Plan {
+    Plan { rejections: vec![Rejection { reason, message }], ..Plan::default() }
 }

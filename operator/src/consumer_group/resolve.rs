@@ -4,47 +4,51 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crds::consumer_group::{OutOfRange, Position as End, Reset};
 
-use super::{Moves, Observed, Position, ResetSeen};
+use super::{Observed, ObservedReset, OffsetChanges, Position};
 use crate::kafka::Partition;
-use crate::now::millis;
+use crate::now::parse_rfc3339;
 
 /// The committed offset before and after of each partition that `reset` moves.
 ///
 /// # Errors
 /// Why the reset must be rejected, with a hint.
-pub fn resolve(reset: &Reset, seen: &Observed, open: &ResetSeen) -> Result<Moves, String> {
-    readable_time(reset)?;
-    let partitions = partitions(reset, seen)?;
-    let mut moves = BTreeMap::new();
-    for (partition, at) in partitions {
-        let Some(wanted) = target(reset, &partition, at, open)? else { continue };
-        let to = wanted.clamp(at.start, at.end);
+pub fn resolve(
+    reset: &Reset,
+    observed: &Observed,
+    state: &ObservedReset,
+) -> Result<OffsetChanges, String> {
+    validate_time(reset)?;
+    let partitions = partitions(reset, observed)?;
+    let mut changes = BTreeMap::new();
+    for (partition, position) in partitions {
+        let Some(requested) = target(reset, &partition, position, state)? else { continue };
+        let to = requested.clamp(position.start, position.end);
         match reset.out_of_range {
             OutOfRange::Clamp => {}
-            OutOfRange::Fail if to == wanted => {}
+            OutOfRange::Fail if to == requested => {}
             OutOfRange::Fail => {
                 return Err(format!(
-                    "offset {wanted} of {partition} is out of range ({} to {}); hint: outOfRange: \
+                    "offset {requested} of {partition} is out of range ({} to {}); hint: outOfRange: \
                      Clamp uses the nearest valid offset",
-                    at.start, at.end
+                    position.start, position.end
                 ));
             }
         }
-        moves.insert(partition, (at.committed, to));
+        changes.insert(partition, (position.committed, to));
     }
-    if moves.is_empty() {
+    if changes.is_empty() {
         return Err(
             "nothing to reset: the group has no committed offsets for the selected partitions"
                 .to_owned(),
         );
     }
-    Ok(moves)
+    Ok(changes)
 }
 
 /// A time that cannot be read must not count as one without records after it.
-fn readable_time(reset: &Reset) -> Result<(), String> {
+fn validate_time(reset: &Reset) -> Result<(), String> {
     if let Some(timestamp) = &reset.to.timestamp
-        && millis(timestamp).is_none()
+        && parse_rfc3339(timestamp).is_none()
     {
         return Err(format!("reset.to.timestamp is not a valid timestamp: {timestamp:?}"));
     }
@@ -55,73 +59,73 @@ fn readable_time(reset: &Reset) -> Result<(), String> {
 }
 
 /// The partitions that `reset` names, each with its position.
-fn partitions(reset: &Reset, seen: &Observed) -> Result<BTreeMap<Partition, Position>, String> {
+fn partitions(reset: &Reset, observed: &Observed) -> Result<BTreeMap<Partition, Position>, String> {
     if reset.topics.is_empty() {
-        return Ok(seen
+        return Ok(observed
             .positions
             .iter()
-            .filter(|(_, at)| at.committed.is_some())
-            .map(|(partition, at)| (partition.clone(), *at))
+            .filter(|(_, position)| position.committed.is_some())
+            .map(|(partition, position)| (partition.clone(), *position))
             .collect());
     }
-    let mut all = BTreeMap::new();
+    let mut selected = BTreeMap::new();
     for topic in &reset.topics {
-        let of_topic: BTreeMap<i32, Position> = seen
+        let topic_positions: BTreeMap<i32, Position> = observed
             .positions
             .iter()
             .filter(|(partition, _)| partition.topic == topic.name)
-            .map(|(partition, at)| (partition.index, *at))
+            .map(|(partition, position)| (partition.index, *position))
             .collect();
-        if of_topic.is_empty() {
+        if topic_positions.is_empty() {
             return Err(format!("topic {} does not exist; hint: see klamm topic list", topic.name));
         }
-        let wanted: BTreeSet<i32> = match topic.partitions.as_slice() {
-            [] => of_topic.keys().copied().collect(),
-            some => some.iter().copied().collect(),
+        let indexes: BTreeSet<i32> = match topic.partitions.as_slice() {
+            [] => topic_positions.keys().copied().collect(),
+            listed => listed.iter().copied().collect(),
         };
-        for index in wanted {
-            let Some(at) = of_topic.get(&index) else {
-                let count = of_topic.len();
+        for index in indexes {
+            let Some(position) = topic_positions.get(&index) else {
+                let count = topic_positions.len();
                 return Err(format!(
                     "{} has {count} partitions; partition {index} does not exist",
                     topic.name
                 ));
             };
-            all.insert(Partition::new(&topic.name, index), *at);
+            selected.insert(Partition::new(&topic.name, index), *position);
         }
     }
-    Ok(all)
+    Ok(selected)
 }
 
 /// Where `partition` goes before clamping; `None` leaves it where it is.
 fn target(
     reset: &Reset,
     partition: &Partition,
-    at: Position,
-    open: &ResetSeen,
+    position: Position,
+    state: &ObservedReset,
 ) -> Result<Option<i64>, String> {
     let to = &reset.to;
     if let Some(end) = to.position {
         return Ok(Some(match end {
-            End::Earliest => at.start,
-            End::Latest => at.end,
+            End::Earliest => position.start,
+            End::Latest => position.end,
         }));
     }
     if let Some(offset) = to.offset {
         return Ok(Some(offset));
     }
-    if let Some(by) = to.shift_by {
-        return match at.committed {
-            Some(committed) => Ok(Some(committed.saturating_add(by))),
+    if let Some(shift) = to.shift_by {
+        return match position.committed {
+            Some(committed) => Ok(Some(committed.saturating_add(shift))),
             None => Err(format!("{partition} has no committed offset to shift from")),
         };
     }
     if to.timestamp.is_some() || to.ago.is_some() {
         // A partition without an answer holds no record that late: its end.
-        return Ok(Some(open.at_time.get(partition).copied().unwrap_or(at.end)));
+        return Ok(Some(state.offsets_at_time.get(partition).copied().unwrap_or(position.end)));
     }
     if let Some(token) = &to.snapshot {
-        let Some(undo) = &open.undo else {
+        let Some(undo) = &state.to_undo else {
             return Err(format!(
                 "the group's reset history has no token {token:?}; only the most recent resets \
                  are kept"

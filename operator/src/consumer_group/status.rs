@@ -8,13 +8,15 @@ use crds::consumer_group::{
 };
 use crds::{ConsumerGroup, ConsumerGroupStatus};
 
-use super::{Failure, Moves, Observed, Outcome, Plan, ResetPlan, lag_of, remembered};
-use crate::cluster::ClusterSeen;
+use super::{
+    Failure, Observed, OffsetChanges, Outcome, Plan, ResetPlan, matching_reset, summarize_lag,
+};
+use crate::cluster::ClusterState;
 use crate::kafka::Partition;
 use crate::now::{Now, rfc3339};
 
 /// Moves in a status, at most.
-const MAX_MOVES: usize = 64;
+const MAX_PLAN_ENTRIES: usize = 64;
 /// A group with something to read that stands for this long is stalled, if the resource does not say.
 const DEFAULT_STALL_MS: i64 = 600_000;
 
@@ -28,108 +30,117 @@ const RESET_COMPLETE: &str = "ResetComplete";
 /// last moved (see [`super::Progress`]).
 pub fn status(
     group: &ConsumerGroup,
-    seen: &Observed,
+    observed: &Observed,
     plan: &Plan,
     outcome: &Outcome,
-    moved_ms: i64,
+    progressed_ms: i64,
     now: Now,
 ) -> ConsumerGroupStatus {
     let old = group.status.clone().unwrap_or_default();
     let mut status = old.clone();
     status.observed_generation = group.metadata.generation;
-    if let ClusterSeen::Ready { .. } = seen.cluster {
-        figures(&mut status, &old, seen, moved_ms);
-        if seen.queue.as_ref().is_some_and(|it| it.configure(group.spec.queue.as_ref()).is_none()) {
+    if let ClusterState::Ready { .. } = observed.cluster {
+        set_stats(&mut status, &old, observed, progressed_ms);
+        if observed
+            .queue
+            .as_ref()
+            .is_some_and(|it| it.configure(group.spec.queue.as_ref()).is_none())
+        {
             status.queue.clone_from(&group.spec.queue);
         }
     }
-    if let ClusterSeen::Denied(_) = seen.cluster {
+    if let ClusterState::Denied(_) = observed.cluster {
         // Figures from before the denial would look current.
         (status.lag, status.topics, status.members) = (None, Vec::new(), 0);
         conditions::clear(&mut status.conditions, ACTIVE);
         conditions::clear(&mut status.conditions, LAG_HEALTHY);
     }
     if let Some(reset) = &plan.reset {
-        status.last_reset = last_reset(group, &old, seen, reset, outcome, now);
+        status.last_reset = last_reset(group, &old, observed, reset, outcome, now);
     }
-    let (reason, message) = verdict(group, seen, plan, outcome, status.last_reset.as_ref());
-    set_conditions(&mut status, group, seen, (reason, message), moved_ms, now);
+    let (reason, message) =
+        ready_reason(group, observed, plan, outcome, status.last_reset.as_ref());
+    set_conditions(&mut status, group, observed, (reason, message), progressed_ms, now);
     status
 }
 
-fn figures(
+fn set_stats(
     status: &mut ConsumerGroupStatus,
     old: &ConsumerGroupStatus,
-    seen: &Observed,
-    moved_ms: i64,
+    observed: &Observed,
+    progressed_ms: i64,
 ) {
-    let facts = seen.group.as_ref();
-    status.state = Some(facts.map_or(GroupState::NotFound, |it| it.state));
-    status.type_ = facts.map(|it| it.kind);
-    status.protocol = facts.map(|it| it.protocol_type.clone()).filter(|it| !it.is_empty());
-    status.members = facts.map_or(0, |it| it.members);
-    status.coordinator = facts.and_then(|it| it.coordinator);
-    let (mut lag, topics) = lag_of(&seen.positions, old.lag.as_ref().map(|it| it.total));
+    let description = observed.group.as_ref();
+    status.state = Some(description.map_or(GroupState::NotFound, |it| it.state));
+    status.type_ = description.map(|it| it.kind);
+    status.protocol = description.map(|it| it.protocol_type.clone()).filter(|it| !it.is_empty());
+    status.members = description.map_or(0, |it| it.members);
+    status.coordinator = description.and_then(|it| it.coordinator);
+    let (mut lag, topics) = summarize_lag(&observed.positions, old.lag.as_ref().map(|it| it.total));
     // It is looked for when the status is written ([`super::behind_since`]).
     let before = old.lag.as_ref().and_then(|it| it.behind_since.clone());
     lag.behind_since = before.filter(|_| lag.total > 0);
-    lag.progressed_at = (moved_ms > 0).then(|| rfc3339(moved_ms));
-    status.lag = (!seen.positions.is_empty()).then_some(lag);
+    lag.progressed_at = (progressed_ms > 0).then(|| rfc3339(progressed_ms));
+    status.lag = (!observed.positions.is_empty()).then_some(lag);
     status.topics = topics;
 }
 
 fn last_reset(
     group: &ConsumerGroup,
     old: &ConsumerGroupStatus,
-    seen: &Observed,
+    observed: &Observed,
     plan: &ResetPlan,
     outcome: &Outcome,
     now: Now,
 ) -> Option<LastReset> {
     let reset = group.spec.reset.as_ref()?;
-    let (phase, message) = phase(reset, seen, plan, outcome);
+    let (phase, message) = phase(reset, observed, plan, outcome);
     if matches!(plan, ResetPlan::Overwritten) {
         // What it did stays what it did.
         return old.last_reset.clone().map(|last| LastReset { phase, message, ..last });
     }
-    let moves: Vec<ResetMove> = match (phase, plan) {
+    let changes: Vec<ResetMove> = match (phase, plan) {
         (ResetPhase::Rejected, _) | (_, ResetPlan::Rejected(_) | ResetPlan::Overwritten) => {
             Vec::new()
         }
-        (_, ResetPlan::Pending(moves) | ResetPlan::Planned(moves) | ResetPlan::Apply(moves)) => {
-            moves.iter().map(|(at, (from, to))| reset_move(at, *from, Some(*to))).collect()
-        }
+        (
+            _,
+            ResetPlan::Pending(changes) | ResetPlan::Planned(changes) | ResetPlan::Apply(changes),
+        ) => changes
+            .iter()
+            .map(|(partition, (from, to))| reset_move(partition, *from, Some(*to)))
+            .collect(),
         (_, ResetPlan::Complete(previous)) => {
-            previous.iter().map(|(at, from)| reset_move(at, *from, None)).collect()
+            previous.iter().map(|(partition, from)| reset_move(partition, *from, None)).collect()
         }
     };
-    let started_at = remembered(old.last_reset.as_ref(), &reset.token)
+    let started_at = matching_reset(old.last_reset.as_ref(), &reset.token)
         .map_or_else(|| now.rfc3339(), |it| it.started_at.clone());
-    let is_over = !matches!(phase, ResetPhase::Pending | ResetPhase::Applying);
+    let is_finished = !matches!(phase, ResetPhase::Pending | ResetPhase::Applying);
     Some(LastReset {
         token: reset.token.clone(),
         phase,
         started_at,
-        finished_at: is_over.then(|| now.rfc3339()),
+        finished_at: is_finished.then(|| now.rfc3339()),
         message: message.chars().take(1024).collect(),
-        partitions: i32::try_from(moves.len()).unwrap_or(i32::MAX),
-        plan: moves.into_iter().take(MAX_MOVES).collect(),
+        partitions: i32::try_from(changes.len()).unwrap_or(i32::MAX),
+        plan: changes.into_iter().take(MAX_PLAN_ENTRIES).collect(),
     })
 }
 
-fn reset_move(at: &Partition, from: Option<i64>, to: Option<i64>) -> ResetMove {
-    ResetMove { topic: at.topic.clone(), partition: at.index, from, to }
+fn reset_move(partition: &Partition, from: Option<i64>, to: Option<i64>) -> ResetMove {
+    ResetMove { topic: partition.topic.clone(), partition: partition.index, from, to }
 }
 
 /// How far the reset came, and what to say of it.
 fn phase(
     reset: &Reset,
-    seen: &Observed,
+    observed: &Observed,
     plan: &ResetPlan,
     outcome: &Outcome,
 ) -> (ResetPhase, String) {
-    let moves = match plan {
-        ResetPlan::Pending(_) => return (ResetPhase::Pending, waits(seen)),
+    let changes = match plan {
+        ResetPlan::Pending(_) => return (ResetPhase::Pending, waiting_message(observed)),
         ResetPlan::Planned(_) => {
             return (ResetPhase::Planned, "dry run: no offsets were changed".to_owned());
         }
@@ -138,33 +149,35 @@ fn phase(
             let phase = ResetPhase::Overwritten;
             return (phase, overwritten_hint(phase));
         }
-        ResetPlan::Rejected(why) => return (ResetPhase::Rejected, why.clone()),
-        ResetPlan::Apply(moves) => moves,
+        ResetPlan::Rejected(reason) => return (ResetPhase::Rejected, reason.clone()),
+        ResetPlan::Apply(changes) => changes,
     };
-    if let Some(done) = &outcome.reset {
-        let phase = verify(moves, done.already_done, seen);
+    if let Some(result) = &outcome.reset {
+        let phase = verify(changes, result.is_duplicate, observed);
         return (phase, overwritten_hint(phase));
     }
     match (&outcome.failure, reset.when_active) {
-        (Some(Failure::GroupNotEmpty), WhenActive::Wait) => (ResetPhase::Pending, waits(seen)),
+        (Some(Failure::GroupNotEmpty), WhenActive::Wait) => {
+            (ResetPhase::Pending, waiting_message(observed))
+        }
         (Some(Failure::GroupNotEmpty), WhenActive::Fail | WhenActive::Fence) => {
             (ResetPhase::Rejected, "the group has members".to_owned())
         }
-        (Some(Failure::Rejected(why)), _) => (ResetPhase::Rejected, why.clone()),
-        (Some(Failure::Retry(refused)), _) => (ResetPhase::Applying, refused.message.clone()),
+        (Some(Failure::Rejected(reason)), _) => (ResetPhase::Rejected, reason.clone()),
+        (Some(Failure::Retry(rejection)), _) => (ResetPhase::Applying, rejection.message.clone()),
         (None, _) => (ResetPhase::Applying, String::new()),
     }
 }
 
 /// Reads back what a reset of this pass did: a partition that stands where it stood before was committed
 /// again by a member that does not know of the reset.
-fn verify(moves: &Moves, already_done: bool, seen: &Observed) -> ResetPhase {
-    let is_back = |(partition, (from, to)): (&_, &(Option<i64>, i64))| {
-        let committed = seen.positions.get(partition).and_then(|at| at.committed);
+fn verify(changes: &OffsetChanges, is_duplicate: bool, observed: &Observed) -> ResetPhase {
+    let is_reverted = |(partition, (from, to)): (&_, &(Option<i64>, i64))| {
+        let committed = observed.positions.get(partition).and_then(|position| position.committed);
         from.is_some() && *from != Some(*to) && committed == *from
     };
     // Of a reset of long ago a member may by now have come back to where it stood, by reading.
-    if !already_done && moves.iter().any(is_back) {
+    if !is_duplicate && changes.iter().any(is_reverted) {
         ResetPhase::Overwritten
     } else {
         ResetPhase::Complete
@@ -186,14 +199,14 @@ fn overwritten_hint(phase: ResetPhase) -> String {
     }
 }
 
-fn waits(seen: &Observed) -> String {
-    let members = seen.group.as_ref().map_or(0, |it| it.members);
+fn waiting_message(observed: &Observed) -> String {
+    let members = observed.group.as_ref().map_or(0, |it| it.members);
     format!("waiting for the group's {members} members to leave; hint: stop them")
 }
 
-fn verdict(
+fn ready_reason(
     group: &ConsumerGroup,
-    seen: &Observed,
+    observed: &Observed,
     plan: &Plan,
     outcome: &Outcome,
     last: Option<&LastReset>,
@@ -201,18 +214,18 @@ fn verdict(
     if group.spec.paused {
         return (GroupReason::Paused, "spec.paused is true".to_owned());
     }
-    if let Some(refused) = plan.refusals.first() {
-        return (refused.reason, refused.message.clone());
+    if let Some(rejection) = plan.rejections.first() {
+        return (rejection.reason, rejection.message.clone());
     }
     match &outcome.failure {
-        Some(Failure::Retry(refused)) => return (refused.reason, refused.message.clone()),
+        Some(Failure::Retry(rejection)) => return (rejection.reason, rejection.message.clone()),
         Some(Failure::GroupNotEmpty | Failure::Rejected(_)) | None => {}
     }
     if group.metadata.deletion_timestamp.is_some() {
         return (GroupReason::Deleting, String::new());
     }
     let token = group.spec.reset.as_ref().map(|it| it.token.as_str()).unwrap_or_default();
-    if let Some(last) = remembered(last, token) {
+    if let Some(last) = matching_reset(last, token) {
         let message = || last.message.clone();
         match last.phase {
             ResetPhase::Pending => return (GroupReason::ResetPending, message()),
@@ -222,10 +235,10 @@ fn verdict(
             ResetPhase::Planned | ResetPhase::Complete => {}
         }
     }
-    if let Some(problem) = seen.queue.as_ref().and_then(|it| it.dead_letter_problem.clone()) {
+    if let Some(problem) = observed.queue.as_ref().and_then(|it| it.dead_letter_problem.clone()) {
         return (GroupReason::DeadLetterTopicNotReady, problem);
     }
-    match &seen.group {
+    match &observed.group {
         Some(_) => (GroupReason::Observed, String::new()),
         None => (
             GroupReason::GroupNotFound,
@@ -237,13 +250,14 @@ fn verdict(
 fn set_conditions(
     status: &mut ConsumerGroupStatus,
     group: &ConsumerGroup,
-    seen: &Observed,
+    observed: &Observed,
     (reason, message): (GroupReason, String),
-    moved_ms: i64,
+    progressed_ms: i64,
     now: Now,
 ) {
     use GroupReason as R;
-    let speaker = Speaker { generation: group.metadata.generation, at: now.rfc3339() };
+    let writer =
+        ConditionWriter { generation: group.metadata.generation, timestamp: now.rfc3339() };
     // A group that does not exist yet is as declared: only a queue is created.
     let ready = matches!(reason, R::Observed | R::GroupNotFound | R::Paused);
     let stalled = matches!(
@@ -258,68 +272,68 @@ fn set_conditions(
             | R::GroupTypeConflict
             | R::DeadLetterTopicNotReady
     );
-    let all = &mut status.conditions;
-    speaker.say(all, READY, ready.into(), reason, &message);
-    for (type_, holds) in [(RECONCILING, !ready && !stalled), (STALLED, stalled)] {
-        if holds {
-            speaker.say(all, type_, ConditionStatus::True, reason, &message);
+    let list = &mut status.conditions;
+    writer.set(list, READY, ready.into(), reason, &message);
+    for (type_, is_true) in [(RECONCILING, !ready && !stalled), (STALLED, stalled)] {
+        if is_true {
+            writer.set(list, type_, ConditionStatus::True, reason, &message);
         } else {
-            conditions::clear(all, type_);
+            conditions::clear(list, type_);
         }
     }
     let token = group.spec.reset.as_ref().map(|it| it.token.as_str()).unwrap_or_default();
-    let phase = remembered(status.last_reset.as_ref(), token).map(|last| last.phase);
-    reset_conditions(&speaker, all, phase, &message);
-    if let ClusterSeen::Ready { .. } = seen.cluster {
-        let why = if status.members > 0 { R::HasMembers } else { R::NoMembers };
-        speaker.say(all, ACTIVE, (status.members > 0).into(), why, "");
-        let (health, why, text) = lag_health(group, status, moved_ms, now);
-        speaker.say(&mut status.conditions, LAG_HEALTHY, health, why, &text);
+    let phase = matching_reset(status.last_reset.as_ref(), token).map(|last| last.phase);
+    reset_conditions(&writer, list, phase, &message);
+    if let ClusterState::Ready { .. } = observed.cluster {
+        let detail_reason = if status.members > 0 { R::HasMembers } else { R::NoMembers };
+        writer.set(list, ACTIVE, (status.members > 0).into(), detail_reason, "");
+        let (health, detail_reason, text) = lag_health(group, status, progressed_ms, now);
+        writer.set(&mut status.conditions, LAG_HEALTHY, health, detail_reason, &text);
     }
 }
 
 /// `ResetPending` while a reset is open, `ResetComplete` when it has come to an end, good or bad.
 fn reset_conditions(
-    speaker: &Speaker,
-    all: &mut Vec<Condition>,
+    writer: &ConditionWriter,
+    list: &mut Vec<Condition>,
     phase: Option<ResetPhase>,
     message: &str,
 ) {
     use ConditionStatus::{False, True};
     use GroupReason as R;
-    let is_open = matches!(phase, Some(ResetPhase::Pending | ResetPhase::Applying));
-    if is_open {
-        speaker.say(all, RESET_PENDING, True, R::ResetPending, message);
+    let is_unfinished = matches!(phase, Some(ResetPhase::Pending | ResetPhase::Applying));
+    if is_unfinished {
+        writer.set(list, RESET_PENDING, True, R::ResetPending, message);
     } else {
-        conditions::clear(all, RESET_PENDING);
+        conditions::clear(list, RESET_PENDING);
     }
     match phase {
-        Some(ResetPhase::Complete) => speaker.say(all, RESET_COMPLETE, True, R::ResetComplete, ""),
+        Some(ResetPhase::Complete) => writer.set(list, RESET_COMPLETE, True, R::ResetComplete, ""),
         Some(ResetPhase::Planned) => {
-            speaker.say(all, RESET_COMPLETE, False, R::ResetPlanned, "dry run");
+            writer.set(list, RESET_COMPLETE, False, R::ResetPlanned, "dry run");
         }
         Some(ResetPhase::Rejected) => {
-            speaker.say(all, RESET_COMPLETE, False, R::ResetRejected, message);
+            writer.set(list, RESET_COMPLETE, False, R::ResetRejected, message);
         }
         Some(ResetPhase::Overwritten) => {
-            speaker.say(all, RESET_COMPLETE, False, R::ResetOverwritten, message);
+            writer.set(list, RESET_COMPLETE, False, R::ResetOverwritten, message);
         }
         Some(ResetPhase::Pending | ResetPhase::Applying) | None => {
-            conditions::clear(all, RESET_COMPLETE);
+            conditions::clear(list, RESET_COMPLETE);
         }
     }
 }
 
 /// Sets conditions of one pass: all about the same generation, at the same time.
-struct Speaker {
+struct ConditionWriter {
     generation: Option<i64>,
-    at: String,
+    timestamp: String,
 }
 
-impl Speaker {
-    fn say(
+impl ConditionWriter {
+    fn set(
         &self,
-        all: &mut Vec<Condition>,
+        list: &mut Vec<Condition>,
         type_: &str,
         status: ConditionStatus,
         reason: GroupReason,
@@ -331,16 +345,16 @@ impl Speaker {
             reason: reason.as_str().to_owned(),
             message: message.chars().take(1024).collect(),
             observed_generation: self.generation,
-            last_transition_time: self.at.clone(),
+            last_transition_time: self.timestamp.clone(),
         };
-        conditions::set(all, condition);
+        conditions::set(list, condition);
     }
 }
 
 fn lag_health(
     group: &ConsumerGroup,
     status: &ConsumerGroupStatus,
-    moved_ms: i64,
+    progressed_ms: i64,
     now: Now,
 ) -> (ConditionStatus, GroupReason, String) {
     let limits = group.spec.lag.clone().unwrap_or_default();
@@ -348,8 +362,8 @@ fn lag_health(
         return (ConditionStatus::Unknown, GroupReason::GroupNotFound, String::new());
     };
     let stall_ms = limits.stall_after.and_then(|it| it.millis().ok()).unwrap_or(DEFAULT_STALL_MS);
-    if lag.total > 0 && moved_ms > 0 && now.wall_ms.saturating_sub(moved_ms) >= stall_ms {
-        let message = format!("no offset was committed since {}", rfc3339(moved_ms));
+    if lag.total > 0 && progressed_ms > 0 && now.wall_ms.saturating_sub(progressed_ms) >= stall_ms {
+        let message = format!("no offset was committed since {}", rfc3339(progressed_ms));
         return (ConditionStatus::False, GroupReason::NoProgress, message);
     }
     // The figures stand in status.lag: in a message they would make every pass a write.
@@ -368,23 +382,23 @@ fn lag_health(
 
 /// Whether `new` should be written over `old`: at once if anything but a figure differs, and the figures
 /// when the last write is `every` ago.
-pub fn worth_writing(
+pub fn needs_update(
     old: &ConsumerGroupStatus,
     new: &ConsumerGroupStatus,
-    since_written: Option<Duration>,
-    every: Duration,
+    since_update: Option<Duration>,
+    interval: Duration,
 ) -> bool {
-    let without_figures = |status: &ConsumerGroupStatus| ConsumerGroupStatus {
+    let without_stats = |status: &ConsumerGroupStatus| ConsumerGroupStatus {
         lag: None,
         topics: Vec::new(),
         ..status.clone()
     };
     // How long nothing moved is the clock's, not the group's: it alone is not worth a write.
-    let figures = |status: &ConsumerGroupStatus| {
+    let stats = |status: &ConsumerGroupStatus| {
         let lag =
             status.lag.clone().map(|lag| (lag.total, lag.max, lag.max_partition, lag.uncommitted));
         (lag, status.topics.clone())
     };
-    without_figures(old) != without_figures(new)
-        || (figures(old) != figures(new) && since_written.is_none_or(|it| it >= every))
+    without_stats(old) != without_stats(new)
+        || (stats(old) != stats(new) && since_update.is_none_or(|it| it >= interval))
 }

@@ -11,25 +11,25 @@ use crds::cluster::VolumePolicy;
 use crds::{Cluster, Key, Kind, Resource};
 use serde_json::Value;
 
-use super::{cluster_of, render, subset};
+use super::{cluster_from_labels, render, subset};
 use crate::platform::Resources;
 
 /// What is watched.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Watched {
+pub(super) enum WatchedKind {
     Resource(Kind),
     StatefulSet,
     Pod,
     Claim,
     Service,
     ConfigMap,
-    Budget,
-    Policy,
+    DisruptionBudget,
+    NetworkPolicy,
     Ingress,
     TlsRoute,
 }
 
-impl Watched {
+impl WatchedKind {
     /// All of them, in the order in which they are first listed.
     pub(super) fn all() -> impl Iterator<Item = Self> {
         let owned = [
@@ -40,14 +40,14 @@ impl Watched {
             Self::Claim,
             Self::Service,
             Self::ConfigMap,
-            Self::Budget,
-            Self::Policy,
+            Self::DisruptionBudget,
+            Self::NetworkPolicy,
         ];
         owned.into_iter().chain(Kind::ALL.map(Self::Resource))
     }
 
     /// Group, version, kind and plural.
-    pub(super) fn names(self) -> (&'static str, &'static str, &'static str, &'static str) {
+    pub(super) fn api_names(self) -> (&'static str, &'static str, &'static str, &'static str) {
         match self {
             Self::Resource(kind) => (crds::GROUP, crds::VERSION, kind.as_str(), kind.plural()),
             Self::StatefulSet => ("apps", "v1", "StatefulSet", "statefulsets"),
@@ -55,51 +55,53 @@ impl Watched {
             Self::Claim => ("", "v1", "PersistentVolumeClaim", "persistentvolumeclaims"),
             Self::Service => ("", "v1", "Service", "services"),
             Self::ConfigMap => ("", "v1", "ConfigMap", "configmaps"),
-            Self::Budget => ("policy", "v1", "PodDisruptionBudget", "poddisruptionbudgets"),
-            Self::Policy => ("networking.k8s.io", "v1", "NetworkPolicy", "networkpolicies"),
+            Self::DisruptionBudget => {
+                ("policy", "v1", "PodDisruptionBudget", "poddisruptionbudgets")
+            }
+            Self::NetworkPolicy => ("networking.k8s.io", "v1", "NetworkPolicy", "networkpolicies"),
             Self::Ingress => ("networking.k8s.io", "v1", "Ingress", "ingresses"),
             Self::TlsRoute => ("gateway.networking.k8s.io", "v1", "TLSRoute", "tlsroutes"),
         }
     }
 
     /// The kind of ours that it is.
-    pub(super) fn kind(self) -> Option<Kind> {
+    pub(super) fn resource_kind(self) -> Option<Kind> {
         if let Self::Resource(kind) = self { Some(kind) } else { None }
     }
 
-    fn of_kind(kind: &str) -> Option<Self> {
-        Self::all().find(|it| it.names().2 == kind)
+    fn from_kind(kind: &str) -> Option<Self> {
+        Self::all().find(|it| it.api_names().2 == kind)
     }
 }
 
 /// Namespace and name.
-type Name = (String, String);
+type NamespacedName = (String, String);
 
 /// What the watches have shown.
 #[derive(Default)]
 pub(super) struct Cache {
-    objects: BTreeMap<Watched, BTreeMap<Name, Rc<Value>>>,
+    objects: BTreeMap<WatchedKind, BTreeMap<NamespacedName, Rc<Value>>>,
     /// The same objects by the Cluster that they belong to: a look at one costs no more where there are hundreds.
-    by_cluster: BTreeMap<Key, BTreeMap<(Watched, Name), Rc<Value>>>,
+    by_cluster: BTreeMap<Key, BTreeMap<(WatchedKind, NamespacedName), Rc<Value>>>,
     resources: Rc<Resources>,
     /// Those that do not read as what they are.
     malformed: BTreeMap<Key, String>,
     /// The last [`answer`] to each object that we applied.
-    answers: BTreeMap<(Watched, Name), [Value; 2]>,
+    last_applied: BTreeMap<(WatchedKind, NamespacedName), [Value; 2]>,
 }
 
 /// What an object of ours was made from, and which version it has at the API server.
-fn answer(applied: &Value, version: Value) -> [Value; 2] {
-    [applied["metadata"]["annotations"][render::RENDERED_ANNOTATION].clone(), version]
+fn applied_state(object: &Value, version: Value) -> [Value; 2] {
+    [object["metadata"]["annotations"][render::RENDERED_ANNOTATION].clone(), version]
 }
 
 /// What a change means for who reconciles.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Wakes {
+pub(super) enum Trigger {
     /// Nobody: it is our own status, or news to nobody.
-    Nobody,
+    Nothing,
     /// These resources of this Cluster.
-    Some { cluster: Key, keys: Vec<Key> },
+    Resources { cluster: Key, keys: Vec<Key> },
     /// All resources of this Cluster.
     All { cluster: Key },
 }
@@ -111,178 +113,183 @@ impl Cache {
     }
 
     /// Takes in what we have written ourselves, unless a watch has shown something newer meanwhile, or that it is gone.
-    pub(super) fn written(&mut self, resource: Resource) {
-        let known = self.resources.get(&resource.key());
-        if known.is_some_and(|known| version(known) < version(&resource)) {
-            Rc::make_mut(&mut self.resources).put(resource);
+    pub(super) fn record_write(&mut self, resource: Resource) {
+        let cached = self.resources.get(&resource.key());
+        if cached.is_some_and(|cached| version(cached) < version(&resource)) {
+            Rc::make_mut(&mut self.resources).insert(resource);
         }
     }
 
     /// Takes in what a watch showed.
-    pub(super) fn applied(&mut self, watched: Watched, object: Value) -> Wakes {
-        let Some(name) = name_of(&object) else { return Wakes::Nobody };
-        match watched.kind() {
-            Some(kind) => self.applied_ours(kind, name, object),
+    pub(super) fn on_applied(&mut self, watched: WatchedKind, object: Value) -> Trigger {
+        let Some(name) = namespaced_name(&object) else { return Trigger::Nothing };
+        match watched.resource_kind() {
+            Some(kind) => self.on_resource_applied(kind, name, object),
             None => {
-                let Some(cluster) = cluster_of_object(&object) else { return Wakes::Nobody };
-                let (old, object) = (self.take(watched, &name), Rc::new(object));
-                let its = self.by_cluster.entry(cluster.clone()).or_default();
-                its.insert((watched, name.clone()), Rc::clone(&object));
+                let Some(cluster) = owning_cluster(&object) else { return Trigger::Nothing };
+                let (old, object) = (self.remove_object(watched, &name), Rc::new(object));
+                let owned = self.by_cluster.entry(cluster.clone()).or_default();
+                owned.insert((watched, name.clone()), Rc::clone(&object));
                 self.objects.entry(watched).or_default().insert(name, Rc::clone(&object));
                 match old {
-                    Some(old) if old == object => Wakes::Nobody,
+                    Some(old) if old == object => Trigger::Nothing,
                     // Whoever waits for brokers need not wait longer.
-                    old if watched == Watched::Pod
+                    old if watched == WatchedKind::Pod
                         && old.as_deref().map(is_ready) != Some(is_ready(&object)) =>
                     {
-                        Wakes::All { cluster }
+                        Trigger::All { cluster }
                     }
-                    _ => Wakes::Some { keys: vec![cluster.clone()], cluster },
+                    _ => Trigger::Resources { keys: vec![cluster.clone()], cluster },
                 }
             }
         }
     }
 
-    fn applied_ours(&mut self, kind: Kind, (namespace, name): Name, object: Value) -> Wakes {
+    fn on_resource_applied(
+        &mut self,
+        kind: Kind,
+        (namespace, name): NamespacedName,
+        object: Value,
+    ) -> Trigger {
         let key = Key { kind, namespace, name };
-        let resource = match read(kind, object) {
+        let resource = match parse_resource(kind, object) {
             Ok(resource) => resource,
             Err(error) => {
                 tracing::warn!(resource = %key, error, "cannot parse the resource; ignoring it");
                 self.malformed.insert(key.clone(), error);
-                Rc::make_mut(&mut self.resources).take(&key);
-                return Wakes::Nobody;
+                Rc::make_mut(&mut self.resources).remove(&key);
+                return Trigger::Nothing;
             }
         };
         self.malformed.remove(&key);
         let cluster = resource.cluster_key();
-        let wakes = match self.resources.get(&key) {
-            Some(old) if !is_news(old, &resource) => Wakes::Nobody,
+        let trigger = match self.resources.get(&key) {
+            Some(old) if !needs_reconcile(old, &resource) => Trigger::Nothing,
             // What names a Cluster looks again when it comes, goes or allows others.
-            _ if kind == Kind::Cluster => Wakes::All { cluster },
-            _ => Wakes::Some { cluster, keys: vec![key.clone()] },
+            _ if kind == Kind::Cluster => Trigger::All { cluster },
+            _ => Trigger::Resources { cluster, keys: vec![key.clone()] },
         };
         // A watch may be older than what we have written ourselves.
         let is_older = |old: &Rc<Resource>| version(old) > version(&resource);
         if !self.resources.get(&key).is_some_and(is_older) {
-            Rc::make_mut(&mut self.resources).put(resource);
+            Rc::make_mut(&mut self.resources).insert(resource);
         }
-        wakes
+        trigger
     }
 
     /// Takes out what a watch showed to be gone.
-    pub(super) fn deleted(&mut self, watched: Watched, object: &Value) -> Wakes {
-        let Some(name) = name_of(object) else { return Wakes::Nobody };
+    pub(super) fn on_deleted(&mut self, watched: WatchedKind, object: &Value) -> Trigger {
+        let Some(name) = namespaced_name(object) else { return Trigger::Nothing };
         self.remove(watched, &name)
     }
 
-    fn remove(&mut self, watched: Watched, name: &Name) -> Wakes {
-        if let Some(kind) = watched.kind() {
+    fn remove(&mut self, watched: WatchedKind, name: &NamespacedName) -> Trigger {
+        if let Some(kind) = watched.resource_kind() {
             let key = Key { kind, namespace: name.0.clone(), name: name.1.clone() };
             self.malformed.remove(&key);
-            let Some(old) = Rc::make_mut(&mut self.resources).take(&key) else {
-                return Wakes::Nobody;
+            let Some(old) = Rc::make_mut(&mut self.resources).remove(&key) else {
+                return Trigger::Nothing;
             };
             let cluster = old.cluster_key();
-            let mut keys: Vec<Key> = self.resources.rivals(&old).map(Resource::key).collect();
+            let mut keys: Vec<Key> = self.resources.conflicting(&old).map(Resource::key).collect();
             match kind {
-                Kind::Cluster => return Wakes::All { cluster },
+                Kind::Cluster => return Trigger::All { cluster },
                 // The Cluster passes its revoked certificates on to the brokers.
                 Kind::User => keys.push(cluster.clone()),
                 _ => {}
             }
-            return Wakes::Some { cluster, keys };
+            return Trigger::Resources { cluster, keys };
         }
-        self.answers.remove(&(watched, name.clone()));
-        match self.take(watched, name).and_then(|old| cluster_of_object(&old)) {
-            Some(cluster) => Wakes::Some { keys: vec![cluster.clone()], cluster },
-            None => Wakes::Nobody,
+        self.last_applied.remove(&(watched, name.clone()));
+        match self.remove_object(watched, name).and_then(|old| owning_cluster(&old)) {
+            Some(cluster) => Trigger::Resources { keys: vec![cluster.clone()], cluster },
+            None => Trigger::Nothing,
         }
     }
 
     /// Takes out an object that is none of our three kinds.
-    fn take(&mut self, watched: Watched, name: &Name) -> Option<Rc<Value>> {
+    fn remove_object(&mut self, watched: WatchedKind, name: &NamespacedName) -> Option<Rc<Value>> {
         let old = self.objects.get_mut(&watched)?.remove(name)?;
-        if let Entry::Occupied(mut its) = self.by_cluster.entry(cluster_of_object(&old)?) {
-            its.get_mut().remove(&(watched, name.clone()));
-            if its.get().is_empty() {
-                its.remove();
+        if let Entry::Occupied(mut owned) = self.by_cluster.entry(owning_cluster(&old)?) {
+            owned.get_mut().remove(&(watched, name.clone()));
+            if owned.get().is_empty() {
+                owned.remove();
             }
         }
         Some(old)
     }
 
     /// A watch began anew: what it looks at (`of`) and did not list is gone.
-    pub(super) fn keep_only(
+    pub(super) fn retain_listed(
         &mut self,
-        watched: Watched,
-        listed: &[Name],
-        of: impl Fn(&Name) -> bool,
-    ) -> Vec<Wakes> {
-        let known: Vec<Name> = match watched.kind() {
+        watched: WatchedKind,
+        listed: &[NamespacedName],
+        in_scope: impl Fn(&NamespacedName) -> bool,
+    ) -> Vec<Trigger> {
+        let cached: Vec<NamespacedName> = match watched.resource_kind() {
             Some(kind) => {
-                let ours = self.resources.iter().filter(|(key, _)| key.kind == kind);
-                ours.map(|(key, _)| (key.namespace.clone(), key.name.clone())).collect()
+                let of_kind = self.resources.iter().filter(|(key, _)| key.kind == kind);
+                of_kind.map(|(key, _)| (key.namespace.clone(), key.name.clone())).collect()
             }
             None => {
                 self.objects.get(&watched).into_iter().flat_map(BTreeMap::keys).cloned().collect()
             }
         };
-        let listed: BTreeSet<&Name> = listed.iter().collect();
-        let gone = known.into_iter().filter(|name| of(name) && !listed.contains(name));
-        gone.map(|name| self.remove(watched, &name)).collect()
+        let listed: BTreeSet<&NamespacedName> = listed.iter().collect();
+        let deleted = cached.into_iter().filter(|name| in_scope(name) && !listed.contains(name));
+        deleted.map(|name| self.remove(watched, &name)).collect()
     }
 
     /// The object of these names that is there.
-    pub(super) fn object(&self, wanted: &Value) -> Option<Rc<Value>> {
-        let (watched, name) = place_of(wanted)?;
+    pub(super) fn object(&self, desired: &Value) -> Option<Rc<Value>> {
+        let (watched, name) = object_key(desired)?;
         self.objects.get(&watched)?.get(&name).cloned()
     }
 
     /// Notes under which version the API server has an object that we have applied.
-    pub(super) fn was_applied(&mut self, object: &Value, version: Option<String>) {
-        if let Some(place) = place_of(object) {
-            self.answers.insert(place, answer(object, version.into()));
+    pub(super) fn record_apply(&mut self, object: &Value, version: Option<String>) {
+        if let Some(key) = object_key(object) {
+            self.last_applied.insert(key, applied_state(object, version.into()));
         }
     }
 
     /// Whether an object is there as wanted, or as the API server wrote it when it was told so: a webhook that has another
     /// value in its place says the same if it is told again.
-    pub(super) fn holds(&self, wanted: &Value) -> bool {
-        let (Some(live), Some(place)) = (self.object(wanted), place_of(wanted)) else {
+    pub(super) fn is_in_sync(&self, desired: &Value) -> bool {
+        let (Some(live), Some(key)) = (self.object(desired), object_key(desired)) else {
             return false;
         };
-        let is_answer = || {
+        let is_last_applied = || {
             let version = live["metadata"]["resourceVersion"].clone();
-            self.answers.get(&place) == Some(&answer(wanted, version))
+            self.last_applied.get(&key) == Some(&applied_state(desired, version))
         };
         // An added field changes what a NetworkPolicy means.
-        let is_edited = place.0 == Watched::Policy && wanted["spec"] != live["spec"];
-        (subset::holds(wanted, &live) && !is_edited) || is_answer()
+        let is_edited = key.0 == WatchedKind::NetworkPolicy && desired["spec"] != live["spec"];
+        (subset::is_subset(desired, &live) && !is_edited) || is_last_applied()
     }
 
     /// The objects of this kind that belong to a Cluster, by name.
-    pub(super) fn of_cluster(&self, watched: Watched, cluster: &Key) -> Vec<Rc<Value>> {
-        let its = self.by_cluster.get(cluster).into_iter().flatten();
-        its.filter(|((kind, _), _)| *kind == watched).map(|(_, it)| Rc::clone(it)).collect()
+    pub(super) fn cluster_objects(&self, watched: WatchedKind, cluster: &Key) -> Vec<Rc<Value>> {
+        let owned = self.by_cluster.get(cluster).into_iter().flatten();
+        owned.filter(|((kind, _), _)| *kind == watched).map(|(_, it)| Rc::clone(it)).collect()
     }
 
     /// What the Cluster owns and is not rendered any more.
-    pub(super) fn superfluous(
+    pub(super) fn obsolete_objects(
         &self,
         cluster: &Cluster,
         rendered: &render::Rendered,
     ) -> Vec<Rc<Value>> {
         let key = crds::resource::key(Kind::Cluster, &cluster.metadata);
         let kinds = [
-            Watched::Service,
-            Watched::ConfigMap,
-            Watched::Budget,
-            Watched::Policy,
-            Watched::Ingress,
-            Watched::TlsRoute,
+            WatchedKind::Service,
+            WatchedKind::ConfigMap,
+            WatchedKind::DisruptionBudget,
+            WatchedKind::NetworkPolicy,
+            WatchedKind::Ingress,
+            WatchedKind::TlsRoute,
         ];
-        let all = kinds.into_iter().flat_map(|watched| self.of_cluster(watched, &key));
+        let objects = kinds.into_iter().flat_map(|watched| self.cluster_objects(watched, &key));
         let is_rendered = |live: &Rc<Value>| {
             rendered.objects.iter().any(|it| {
                 it["kind"] == live["kind"] && it["metadata"]["name"] == live["metadata"]["name"]
@@ -298,33 +305,38 @@ impl Cache {
         let is_empty = |set: &Rc<Value>| {
             let annotations = &set["metadata"]["annotations"];
             if annotations[render::POOL_ANNOTATION].is_null()
-                || !annotations[render::ASLEEP_ANNOTATION].is_null()
+                || !annotations[render::HIBERNATED_ANNOTATION].is_null()
             {
                 return false;
             }
             let pool = &set["spec"]["selector"]["matchLabels"][render::POOL_LABEL];
-            let is_its = |it: &Rc<Value>| it["metadata"]["labels"][render::POOL_LABEL] == *pool;
-            let is_kept = cluster.spec.storage.on_scale_down == VolumePolicy::Retain;
-            set["spec"]["replicas"] == 0 && (is_kept || !self.claims_of(cluster).iter().any(is_its))
+            let is_in_pool = |it: &Rc<Value>| it["metadata"]["labels"][render::POOL_LABEL] == *pool;
+            let is_retained = cluster.spec.storage.on_scale_down == VolumePolicy::Retain;
+            set["spec"]["replicas"] == 0
+                && (is_retained || !self.claims(cluster).iter().any(is_in_pool))
         };
-        let sets = self.sets_of(cluster).into_iter().filter(is_empty);
+        let sets = self.stateful_sets(cluster).into_iter().filter(is_empty);
         // What was left out is not superfluous.
-        all.chain(sets)
-            .filter(|live| rendered.is_whole && is_owned(live) && !is_rendered(live))
+        objects
+            .chain(sets)
+            .filter(|live| rendered.is_complete && is_owned(live) && !is_rendered(live))
             .collect()
     }
 
     /// The Cluster's StatefulSets.
-    pub(super) fn sets_of(&self, cluster: &Cluster) -> Vec<Rc<Value>> {
-        self.of_cluster(
-            Watched::StatefulSet,
+    pub(super) fn stateful_sets(&self, cluster: &Cluster) -> Vec<Rc<Value>> {
+        self.cluster_objects(
+            WatchedKind::StatefulSet,
             &crds::resource::key(Kind::Cluster, &cluster.metadata),
         )
     }
 
     /// The Cluster's volume claims.
-    pub(super) fn claims_of(&self, cluster: &Cluster) -> Vec<Rc<Value>> {
-        self.of_cluster(Watched::Claim, &crds::resource::key(Kind::Cluster, &cluster.metadata))
+    pub(super) fn claims(&self, cluster: &Cluster) -> Vec<Rc<Value>> {
+        self.cluster_objects(
+            WatchedKind::Claim,
+            &crds::resource::key(Kind::Cluster, &cluster.metadata),
+        )
     }
 }
 
@@ -336,7 +348,7 @@ pub(super) fn is_ready(pod: &Value) -> bool {
 }
 
 /// Whether there is more to a change than our own status.
-fn is_news(old: &Resource, new: &Resource) -> bool {
+fn needs_reconcile(old: &Resource, new: &Resource) -> bool {
     let (before, after) = (old.meta(), new.meta());
     before.uid != after.uid
         || before.generation != after.generation
@@ -352,23 +364,23 @@ fn version(resource: &Resource) -> u64 {
     version.and_then(|it| it.parse().ok()).unwrap_or(0)
 }
 
-pub(super) fn name_of(object: &Value) -> Option<Name> {
+pub(super) fn namespaced_name(object: &Value) -> Option<NamespacedName> {
     let meta = &object["metadata"];
     Some((meta["namespace"].as_str()?.to_owned(), meta["name"].as_str()?.to_owned()))
 }
 
-fn place_of(object: &Value) -> Option<(Watched, Name)> {
-    Some((Watched::of_kind(object["kind"].as_str()?)?, name_of(object)?))
+fn object_key(object: &Value) -> Option<(WatchedKind, NamespacedName)> {
+    Some((WatchedKind::from_kind(object["kind"].as_str()?)?, namespaced_name(object)?))
 }
 
-pub(super) fn cluster_of_object(object: &Value) -> Option<Key> {
+pub(super) fn owning_cluster(object: &Value) -> Option<Key> {
     let meta = &object["metadata"];
     let name = meta["labels"][render::CLUSTER_LABEL].as_str()?;
     let labels = BTreeMap::from([(render::CLUSTER_LABEL.to_owned(), name.to_owned())]);
-    cluster_of(Some(&labels), meta["namespace"].as_str().map(str::to_owned).as_ref())
+    cluster_from_labels(Some(&labels), meta["namespace"].as_str().map(str::to_owned).as_ref())
 }
 
-fn read(kind: Kind, object: Value) -> Result<Resource, String> {
+fn parse_resource(kind: Kind, object: Value) -> Result<Resource, String> {
     Resource::from_json(kind, object).map_err(|error| error.to_string())
 }
 
@@ -401,91 +413,101 @@ mod tests {
     }
 
     #[test]
-    fn our_own_status_wakes_nobody() {
+    fn status_update_triggers_no_reconcile() {
         let mut cache = Cache::default();
-        let woken = cache.applied(Watched::Resource(Kind::Topic), topic("1", 1, &json!({})));
-        assert!(matches!(woken, Wakes::Some { .. }));
+        let trigger =
+            cache.on_applied(WatchedKind::Resource(Kind::Topic), topic("1", 1, &json!({})));
+        assert!(matches!(trigger, Trigger::Resources { .. }));
         let status = json!({ "partitions": 1 });
         assert_eq!(
-            cache.applied(Watched::Resource(Kind::Topic), topic("2", 1, &status)),
-            Wakes::Nobody
+            cache.on_applied(WatchedKind::Resource(Kind::Topic), topic("2", 1, &status)),
+            Trigger::Nothing
         );
         assert!(matches!(
-            cache.applied(Watched::Resource(Kind::Topic), topic("3", 2, &json!({}))),
-            Wakes::Some { .. }
+            cache.on_applied(WatchedKind::Resource(Kind::Topic), topic("3", 2, &json!({}))),
+            Trigger::Resources { .. }
         ));
     }
 
     #[test]
-    fn what_a_watch_shows_late_does_not_undo_what_was_written() {
+    fn stale_watch_event_does_not_overwrite_a_newer_version() {
         let mut cache = Cache::default();
-        cache.applied(Watched::Resource(Kind::Topic), topic("5", 1, &json!({ "partitions": 3 })));
-        cache.applied(Watched::Resource(Kind::Topic), topic("4", 1, &json!({})));
-        let all = cache.resources();
-        let Some(Resource::Topic(found)) = all.iter().next().map(|(_, it)| it.as_ref().clone())
+        cache.on_applied(
+            WatchedKind::Resource(Kind::Topic),
+            topic("5", 1, &json!({ "partitions": 3 })),
+        );
+        cache.on_applied(WatchedKind::Resource(Kind::Topic), topic("4", 1, &json!({})));
+        let resources = cache.resources();
+        let Some(Resource::Topic(topic)) =
+            resources.iter().next().map(|(_, it)| it.as_ref().clone())
         else {
             panic!("a Topic");
         };
-        assert_eq!(found.status.and_then(|it| it.partitions), Some(3));
+        assert_eq!(topic.status.and_then(|it| it.partitions), Some(3));
     }
 
     #[test]
-    fn a_pod_that_becomes_ready_wakes_all_that_wait_for_it() {
+    fn pod_becoming_ready_triggers_all_resources_of_its_cluster() {
         let mut cache = Cache::default();
-        cache.applied(Watched::Pod, pod(false));
-        assert!(matches!(cache.applied(Watched::Pod, pod(true)), Wakes::All { .. }));
-        assert_eq!(cache.applied(Watched::Pod, pod(true)), Wakes::Nobody);
+        cache.on_applied(WatchedKind::Pod, pod(false));
+        assert!(matches!(cache.on_applied(WatchedKind::Pod, pod(true)), Trigger::All { .. }));
+        assert_eq!(cache.on_applied(WatchedKind::Pod, pod(true)), Trigger::Nothing);
     }
 
     #[test]
-    fn a_topic_that_goes_wakes_those_that_want_its_topic_and_no_others() {
-        let named = |name: &str, wants: &str| {
+    fn deleting_a_topic_triggers_only_conflicting_topics() {
+        let topic_named = |name: &str, topic_name: &str| {
             let mut topic = topic("1", 1, &json!({}));
             topic["metadata"]["name"] = json!(name);
-            topic["spec"]["topicName"] = json!(wants);
+            topic["spec"]["topicName"] = json!(topic_name);
             topic
         };
         let mut cache = Cache::default();
-        for (name, wants) in [("first", "orders"), ("second", "orders"), ("other", "payments")] {
-            cache.applied(Watched::Resource(Kind::Topic), named(name, wants));
+        for (name, topic_name) in [("first", "orders"), ("second", "orders"), ("other", "payments")]
+        {
+            cache.on_applied(WatchedKind::Resource(Kind::Topic), topic_named(name, topic_name));
         }
-        let woken = cache.deleted(Watched::Resource(Kind::Topic), &named("first", "orders"));
-        let Wakes::Some { keys, .. } = woken else { panic!("{woken:?}") };
+        let trigger =
+            cache.on_deleted(WatchedKind::Resource(Kind::Topic), &topic_named("first", "orders"));
+        let Trigger::Resources { keys, .. } = trigger else { panic!("{trigger:?}") };
         assert_eq!(keys.iter().map(|it| &it.name).collect::<Vec<_>>(), ["second"]);
     }
 
     #[test]
-    fn an_object_belongs_to_the_cluster_that_its_label_names_now() {
+    fn object_is_indexed_by_its_current_cluster_label() {
         let key =
             |name: &str| Key { kind: Kind::Cluster, namespace: "shop".into(), name: name.into() };
         let counts = |cache: &Cache| {
-            ["demo", "other"].map(|it| cache.of_cluster(Watched::Pod, &key(it)).len())
+            ["demo", "other"].map(|it| cache.cluster_objects(WatchedKind::Pod, &key(it)).len())
         };
-        let (mut cache, mut moved) = (Cache::default(), pod(true));
-        cache.applied(Watched::Pod, pod(true));
+        let (mut cache, mut relabeled) = (Cache::default(), pod(true));
+        cache.on_applied(WatchedKind::Pod, pod(true));
         assert_eq!(counts(&cache), [1, 0]);
-        assert!(cache.of_cluster(Watched::Claim, &key("demo")).is_empty());
-        moved["metadata"]["labels"][render::CLUSTER_LABEL] = json!("other");
-        cache.applied(Watched::Pod, moved.clone());
+        assert!(cache.cluster_objects(WatchedKind::Claim, &key("demo")).is_empty());
+        relabeled["metadata"]["labels"][render::CLUSTER_LABEL] = json!("other");
+        cache.on_applied(WatchedKind::Pod, relabeled.clone());
         assert_eq!(counts(&cache), [0, 1]);
-        cache.deleted(Watched::Pod, &moved);
+        cache.on_deleted(WatchedKind::Pod, &relabeled);
         assert!(cache.by_cluster.is_empty(), "nothing is kept of who has nothing");
     }
 
     #[test]
-    fn what_does_not_read_is_left_out_alone() {
+    fn malformed_resource_is_skipped() {
         let mut cache = Cache::default();
-        let mut broken = topic("1", 1, &json!({}));
-        broken["spec"]["partitions"] = json!("many");
-        assert_eq!(cache.applied(Watched::Resource(Kind::Topic), broken), Wakes::Nobody);
+        let mut malformed = topic("1", 1, &json!({}));
+        malformed["spec"]["partitions"] = json!("many");
+        assert_eq!(
+            cache.on_applied(WatchedKind::Resource(Kind::Topic), malformed),
+            Trigger::Nothing
+        );
         assert_eq!(cache.resources().iter().count(), 0);
     }
 
     #[test]
-    fn a_watch_that_began_anew_forgets_what_is_gone() {
+    fn relist_removes_deleted_objects() {
         let mut cache = Cache::default();
-        cache.applied(Watched::Resource(Kind::Topic), topic("1", 1, &json!({})));
-        assert_eq!(cache.keep_only(Watched::Resource(Kind::Topic), &[], |_| true).len(), 1);
+        cache.on_applied(WatchedKind::Resource(Kind::Topic), topic("1", 1, &json!({})));
+        assert_eq!(cache.retain_listed(WatchedKind::Resource(Kind::Topic), &[], |_| true).len(), 1);
         assert_eq!(cache.resources().iter().count(), 0);
     }
 }

@@ -13,19 +13,19 @@ use world::Clock;
 use super::Event;
 
 /// Events that wait to be sent; those that are too many are dropped, the oldest first, and warnings last.
-const WAITING_MAX: usize = 32;
+const MAX_QUEUED: usize = 32;
 /// How many different texts are remembered for folding.
-const RECORDERS_MAX: usize = 256;
+const MAX_RECORDERS: usize = 256;
 /// How long one waits after the one before: a thousand Topics at once are to be made, not talked about. Each has a status
 /// that says the same.
-const BETWEEN: Duration = Duration::from_millis(50);
+const PUBLISH_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Tells what happened.
 pub(super) struct Events {
     client: Client,
     reporter: Reporter,
-    waiting: RefCell<VecDeque<(Rc<Resource>, Event)>>,
-    wake: tokio::sync::Notify,
+    queue: RefCell<VecDeque<(Rc<Resource>, Event)>>,
+    notify: tokio::sync::Notify,
 }
 
 impl Events {
@@ -34,37 +34,37 @@ impl Events {
             controller: "klamm-operator".to_owned(),
             instance: Some(instance.to_owned()),
         };
-        Self { client, reporter, waiting: RefCell::default(), wake: tokio::sync::Notify::new() }
+        Self { client, reporter, queue: RefCell::default(), notify: tokio::sync::Notify::new() }
     }
 
     /// Tells it, soon.
-    pub(super) fn tell(&self, about: &Rc<Resource>, event: Event) {
-        let mut waiting = self.waiting.borrow_mut();
-        if waiting.len() == WAITING_MAX {
+    pub(super) fn enqueue(&self, resource: &Rc<Resource>, event: Event) {
+        let mut queue = self.queue.borrow_mut();
+        if queue.len() == MAX_QUEUED {
             // A person should look at warnings.
-            let goes = waiting.iter().position(|(_, event)| !event.is_warning).unwrap_or(0);
-            waiting.remove(goes);
+            let evicted = queue.iter().position(|(_, event)| !event.is_warning).unwrap_or(0);
+            queue.remove(evicted);
         }
-        waiting.push_back((about.clone(), event));
-        drop(waiting);
-        self.wake.notify_one();
+        queue.push_back((resource.clone(), event));
+        drop(queue);
+        self.notify.notify_one();
     }
 
     /// Sends what is to be told, for ever. `may_write`: whether we hold the lease.
-    pub(super) async fn send(&self, clock: &dyn Clock, may_write: impl Fn() -> bool) {
+    pub(super) async fn run(&self, clock: &dyn Clock, is_leader: impl Fn() -> bool) {
         // A recorder folds Events of one reason into a series that keeps its first text, so each text has its own.
         let mut recorders = BTreeMap::new();
         loop {
-            let next = self.waiting.borrow_mut().pop_front();
-            let Some((about, event)) = next else {
-                self.wake.notified().await;
+            let next = self.queue.borrow_mut().pop_front();
+            let Some((resource, event)) = next else {
+                self.notify.notified().await;
                 continue;
             };
-            if !may_write() {
+            if !is_leader() {
                 continue;
             }
-            let reference = about.object_ref();
-            let sent = Kubernetes {
+            let reference = resource.object_ref();
+            let kube_event = Kubernetes {
                 type_: if event.is_warning { EventType::Warning } else { EventType::Normal },
                 action: event.reason.clone(),
                 reason: event.reason,
@@ -72,16 +72,16 @@ impl Events {
                 note: Some(event.message.chars().take(1024).collect()),
                 secondary: None,
             };
-            if recorders.len() == RECORDERS_MAX {
+            if recorders.len() == MAX_RECORDERS {
                 recorders.clear();
             }
             let recorder = recorders
                 .entry(event.message)
                 .or_insert_with(|| Recorder::new(self.client.clone(), self.reporter.clone()));
-            if let Err(error) = recorder.publish(&sent, &reference).await {
-                tracing::debug!(%error, resource = %event.about, "cannot publish an Event");
+            if let Err(error) = recorder.publish(&kube_event, &reference).await {
+                tracing::debug!(%error, resource = %event.regarding, "cannot publish an Event");
             }
-            clock.sleep(BETWEEN).await;
+            clock.sleep(PUBLISH_INTERVAL).await;
         }
     }
 }

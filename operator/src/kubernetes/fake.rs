@@ -13,15 +13,15 @@ use serde_json::{Value, json};
 use tower::Layer as _;
 
 use super::Cache;
-use super::cache::Watched;
-use super::requests::Requests;
+use super::cache::WatchedKind;
+use super::requests::RequestCounts;
 
 /// The server; clones are the same one.
 #[derive(Clone, Default)]
-pub(super) struct ApiServer(Arc<Mutex<Held>>);
+pub(super) struct ApiServer(Arc<Mutex<Store>>);
 
 #[derive(Default)]
-struct Held {
+struct Store {
     /// By path, as `/api/v1/namespaces/shop/services/demo`.
     objects: BTreeMap<String, Value>,
     /// What was applied last, by path: all else is somebody else's.
@@ -30,9 +30,9 @@ struct Held {
     /// Writes that succeeded, as `PATCH /api/…`.
     writes: Vec<String>,
     /// Plurals of what is not written, and the answer to who tries.
-    refused: (StatusCode, BTreeSet<String>),
+    rejected: (StatusCode, BTreeSet<String>),
     /// A webhook has all images come from a registry of its own.
-    mirrors: bool,
+    mirrors_images: bool,
     /// How many of the next merges are refused, as if somebody else had been faster.
     conflicts: u32,
 }
@@ -40,90 +40,90 @@ struct Held {
 impl ApiServer {
     /// The way to it.
     pub(super) fn client(&self) -> kube::Client {
-        self.counted(&Requests::default())
+        self.counting_client(&RequestCounts::default())
     }
 
     /// The same, where requests are counted.
-    pub(super) fn counted(&self, requests: &Requests) -> kube::Client {
-        let router: Router = Router::new().fallback(answer).with_state(self.clone());
+    pub(super) fn counting_client(&self, requests: &RequestCounts) -> kube::Client {
+        let router: Router = Router::new().fallback(handle).with_state(self.clone());
         kube::Client::new(requests.layer(router), "default")
     }
 
     /// Puts an object in, as somebody else would.
-    pub(super) fn put(&self, watched: Watched, object: Value) {
+    pub(super) fn put(&self, watched: WatchedKind, object: Value) {
         let path = path(watched, &object);
-        self.held().store(path, object);
+        self.lock().store(path, object);
     }
 
     /// Takes an object out.
-    pub(super) fn take(&self, watched: Watched, name: &str) -> Option<Value> {
-        let of = json!({ "metadata": { "namespace": "shop", "name": name } });
-        self.held().objects.remove(&path(watched, &of))
+    pub(super) fn remove(&self, watched: WatchedKind, name: &str) -> Option<Value> {
+        let reference = json!({ "metadata": { "namespace": "shop", "name": name } });
+        self.lock().objects.remove(&path(watched, &reference))
     }
 
     /// An object of the namespace `shop`.
-    pub(super) fn object(&self, watched: Watched, name: &str) -> Option<Value> {
-        let of = json!({ "metadata": { "namespace": "shop", "name": name } });
-        self.held().objects.get(&path(watched, &of)).cloned()
+    pub(super) fn object(&self, watched: WatchedKind, name: &str) -> Option<Value> {
+        let reference = json!({ "metadata": { "namespace": "shop", "name": name } });
+        self.lock().objects.get(&path(watched, &reference)).cloned()
     }
 
     /// The writes so far.
     pub(super) fn writes(&self) -> Vec<String> {
-        self.held().writes.clone()
+        self.lock().writes.clone()
     }
 
     /// Puts something in that nobody watches.
     pub(super) fn put_at(&self, path: &str, object: Value) {
-        self.held().store(path.to_owned(), object);
+        self.lock().store(path.to_owned(), object);
     }
 
     /// Nobody may write these from now on; all may if there are none.
     pub(super) fn forbid(&self, plurals: &[&str]) {
-        self.refuse(StatusCode::FORBIDDEN, plurals);
+        self.reject(StatusCode::FORBIDDEN, plurals);
     }
 
     /// The same with another answer.
-    pub(super) fn refuse(&self, code: StatusCode, plurals: &[&str]) {
-        self.held().refused = (code, plurals.iter().map(|it| (*it).to_owned()).collect());
+    pub(super) fn reject(&self, code: StatusCode, plurals: &[&str]) {
+        self.lock().rejected = (code, plurals.iter().map(|it| (*it).to_owned()).collect());
     }
 
     /// Has images come from `mirror/` from now on, whatever is applied.
     pub(super) fn mirror_images(&self) {
-        self.held().mirrors = true;
+        self.lock().mirrors_images = true;
     }
 
     /// Refuses so many of the next merges, as if somebody else had been faster.
-    pub(super) fn conflict(&self, times: u32) {
-        self.held().conflicts = times;
+    pub(super) fn inject_conflicts(&self, times: u32) {
+        self.lock().conflicts = times;
     }
 
     /// Has the watches show all that there is.
-    pub(super) fn show(&self, cache: &mut Cache) {
-        for watched in Watched::all() {
-            let plural = format!("/{}/", watched.names().3);
-            let held = self.held();
-            let of_kind = held.objects.iter().filter(|(path, _)| path.contains(&plural));
+    pub(super) fn sync_cache(&self, cache: &mut Cache) {
+        for watched in WatchedKind::all() {
+            let plural = format!("/{}/", watched.api_names().3);
+            let store = self.lock();
+            let of_kind = store.objects.iter().filter(|(path, _)| path.contains(&plural));
             let objects: Vec<Value> = of_kind.map(|(_, object)| object.clone()).collect();
-            drop(held);
-            let labelled = |it: &Value| {
-                watched.kind().is_some()
+            drop(store);
+            let is_watched = |it: &Value| {
+                watched.resource_kind().is_some()
                     || it["metadata"]["labels"]["app.kubernetes.io/managed-by"] == "klamm"
             };
-            let shown: Vec<Value> = objects.into_iter().filter(labelled).collect();
-            let names: Vec<_> = shown.iter().filter_map(super::cache::name_of).collect();
-            cache.keep_only(watched, &names, |_| true);
-            for object in shown {
-                cache.applied(watched, object);
+            let visible: Vec<Value> = objects.into_iter().filter(is_watched).collect();
+            let names: Vec<_> = visible.iter().filter_map(super::cache::namespaced_name).collect();
+            cache.retain_listed(watched, &names, |_| true);
+            for object in visible {
+                cache.on_applied(watched, object);
             }
         }
     }
 
-    fn held(&self) -> std::sync::MutexGuard<'_, Held> {
+    fn lock(&self) -> std::sync::MutexGuard<'_, Store> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Held {
+impl Store {
     fn store(&mut self, path: String, mut object: Value) -> Value {
         self.version += 1;
         let version = self.version;
@@ -137,30 +137,31 @@ impl Held {
 
     /// What the manager applies is what there is; the server's own fields stay, and what others have in its lists.
     fn apply(&mut self, path: String, mut object: Value) -> Value {
-        let before = self.applied.insert(path.clone(), object.clone()).unwrap_or_default();
+        let last_applied = self.applied.insert(path.clone(), object.clone()).unwrap_or_default();
         if let Some(old) = self.objects.get(&path) {
             object["status"] = old["status"].clone();
             object["metadata"]["uid"] = old["metadata"]["uid"].clone();
-            keep_others(&mut object, old, &before);
+            keep_foreign_items(&mut object, old, &last_applied);
         }
         let image = object.pointer_mut("/spec/template/spec/containers/0/image");
-        if let Some(Value::String(image)) = image.filter(|_| self.mirrors) {
+        if let Some(Value::String(image)) = image.filter(|_| self.mirrors_images) {
             *image = format!("mirror/{image}");
         }
         self.store(path, object)
     }
 
-    fn apply_status(&mut self, path: &str, status: &Value) -> Result<Value, Refusal> {
-        let mut object = self.objects.get(path).cloned().ok_or_else(missing)?;
+    fn apply_status(&mut self, path: &str, status: &Value) -> Result<Value, ApiError> {
+        let mut object = self.objects.get(path).cloned().ok_or_else(not_found)?;
         object["status"] = status.clone();
         Ok(self.store(path.to_owned(), object))
     }
 
-    fn merge(&mut self, path: &str, patch: Value) -> Result<Value, Refusal> {
-        let mut object = self.objects.get(path).cloned().ok_or_else(missing)?;
-        let wanted = &patch["metadata"]["resourceVersion"];
+    fn merge(&mut self, path: &str, patch: Value) -> Result<Value, ApiError> {
+        let mut object = self.objects.get(path).cloned().ok_or_else(not_found)?;
+        let expected_version = &patch["metadata"]["resourceVersion"];
         if self.conflicts > 0
-            || !wanted.is_null() && *wanted != object["metadata"]["resourceVersion"]
+            || !expected_version.is_null()
+                && *expected_version != object["metadata"]["resourceVersion"]
         {
             self.conflicts = self.conflicts.saturating_sub(1);
             return Err((StatusCode::CONFLICT, "the object has been modified"));
@@ -170,13 +171,13 @@ impl Held {
     }
 }
 
-type Refusal = (StatusCode, &'static str);
+type ApiError = (StatusCode, &'static str);
 
-fn missing() -> Refusal {
+fn not_found() -> ApiError {
     (StatusCode::NOT_FOUND, "there is none")
 }
 
-async fn answer(
+async fn handle(
     State(server): State<ApiServer>,
     method: Method,
     uri: Uri,
@@ -184,7 +185,7 @@ async fn answer(
     body: Bytes,
 ) -> Response {
     let body: Value = serde_json::from_slice(&body).unwrap_or_default();
-    let (code, value) = match decide(&server, &method, uri.path(), &headers, body) {
+    let (code, value) = match dispatch(&server, &method, uri.path(), &headers, body) {
         Ok(value) => (StatusCode::OK, value),
         Err((code, message)) => {
             let reason = if code == StatusCode::NOT_FOUND { "NotFound" } else { "Refused" };
@@ -198,63 +199,63 @@ async fn answer(
     (code, [(header::CONTENT_TYPE, "application/json")], value.to_string()).into_response()
 }
 
-fn decide(
+fn dispatch(
     server: &ApiServer,
     method: &Method,
     path: &str,
     headers: &HeaderMap,
     body: Value,
-) -> Result<Value, Refusal> {
-    let mut held = server.held();
+) -> Result<Value, ApiError> {
+    let mut store = server.lock();
     if *method == Method::GET {
-        return match held.objects.get(path) {
+        return match store.objects.get(path) {
             Some(object) => Ok(object.clone()),
-            None if is_list(path) => Ok(list(&held, path)),
-            None => Err(missing()),
+            None if is_list(path) => Ok(list(&store, path)),
+            None => Err(not_found()),
         };
     }
-    let (code, plurals) = &held.refused;
+    let (code, plurals) = &store.rejected;
     if plurals.iter().any(|plural| path.split('/').any(|part| part == plural)) {
         return Err((*code, "that is refused"));
     }
     let kind =
         headers.get(header::CONTENT_TYPE).and_then(|it| it.to_str().ok()).unwrap_or_default();
     let is_apply = kind.contains("apply-patch");
-    let written = match (method, path.strip_suffix("/status")) {
-        (&Method::PATCH, Some(of)) => held.apply_status(of, &body["status"])?,
-        (&Method::PATCH, None) if is_apply => held.apply(path.to_owned(), body),
-        (&Method::PATCH, None) => held.merge(path, body)?,
+    let result = match (method, path.strip_suffix("/status")) {
+        (&Method::PATCH, Some(parent)) => store.apply_status(parent, &body["status"])?,
+        (&Method::PATCH, None) if is_apply => store.apply(path.to_owned(), body),
+        (&Method::PATCH, None) => store.merge(path, body)?,
         (&Method::POST, None) => {
             let path = format!("{path}/{}", body["metadata"]["name"].as_str().unwrap_or_default());
-            if held.objects.contains_key(&path) {
+            if store.objects.contains_key(&path) {
                 return Err((StatusCode::CONFLICT, "it already exists"));
             }
-            held.writes.push(format!("POST {path}"));
-            return Ok(held.store(path, body));
+            store.writes.push(format!("POST {path}"));
+            return Ok(store.store(path, body));
         }
-        (&Method::DELETE, _) => held.objects.remove(path).ok_or_else(missing)?,
+        (&Method::DELETE, _) => store.objects.remove(path).ok_or_else(not_found)?,
         (_, _) => return Err((StatusCode::METHOD_NOT_ALLOWED, "nobody asks this")),
     };
-    held.writes.push(format!("{method} {path}"));
-    Ok(written)
+    store.writes.push(format!("{method} {path}"));
+    Ok(result)
 }
 
 /// Whether a path names all of a kind: it ends in the kind's plural.
 fn is_list(path: &str) -> bool {
     let last = path.rsplit('/').next();
-    last == Some("nodes") || Watched::all().any(|it| last == Some(it.names().3))
+    last == Some("nodes") || WatchedKind::all().any(|it| last == Some(it.api_names().3))
 }
 
-fn list(held: &Held, path: &str) -> Value {
+fn list(store: &Store, path: &str) -> Value {
     let plural = path.rsplit('/').next().unwrap_or_default();
     let part = format!("/{plural}/");
     let items: Vec<&Value> =
-        held.objects.iter().filter(|(at, _)| at.contains(&part)).map(|(_, it)| it).collect();
+        store.objects.iter().filter(|(key, _)| key.contains(&part)).map(|(_, it)| it).collect();
     json!({ "kind": "List", "apiVersion": "v1", "metadata": {}, "items": items })
 }
 
-fn path(watched: Watched, object: &Value) -> String {
-    let (group, version, _, plural) = watched.names();
+fn path(watched: WatchedKind, object: &Value) -> String {
+    let (group, version, _, plural) = watched.api_names();
     let root = if group.is_empty() { "/api".to_owned() } else { format!("/apis/{group}") };
     let text = |name: &str| object["metadata"][name].as_str().unwrap_or_default().to_owned();
     format!("{root}/{version}/namespaces/{}/{plural}/{}", text("namespace"), text("name"))
@@ -276,21 +277,25 @@ fn merge(into: &mut Value, from: Value) {
 }
 
 /// Lists whose items have names belong to several: of `old`, those items stay that were not applied `before`.
-fn keep_others(new: &mut Value, old: &Value, before: &Value) {
+fn keep_foreign_items(new: &mut Value, old: &Value, last_applied: &Value) {
     match (new, old) {
         (Value::Object(new), Value::Object(old)) => {
             for (key, new) in new {
-                keep_others(new, old.get(key).unwrap_or(&Value::Null), &before[key.as_str()]);
+                keep_foreign_items(
+                    new,
+                    old.get(key).unwrap_or(&Value::Null),
+                    &last_applied[key.as_str()],
+                );
             }
         }
         (Value::Array(new), Value::Array(old)) => {
-            let before = before.as_array().cloned().unwrap_or_default();
+            let last_applied = last_applied.as_array().cloned().unwrap_or_default();
             for old in old.iter().filter(|old| old["name"].is_string()) {
-                let is_it = |it: &&Value| it["name"] == old["name"];
-                let ours = before.iter().find(is_it);
+                let has_same_name = |it: &&Value| it["name"] == old["name"];
+                let applied_item = last_applied.iter().find(has_same_name);
                 match new.iter_mut().find(|it| it["name"] == old["name"]) {
-                    Some(new) => keep_others(new, old, ours.unwrap_or(&Value::Null)),
-                    None if ours.is_none() => new.push(old.clone()),
+                    Some(new) => keep_foreign_items(new, old, applied_item.unwrap_or(&Value::Null)),
+                    None if applied_item.is_none() => new.push(old.clone()),
                     None => {}
                 }
             }

@@ -14,56 +14,59 @@ use tokio::net::TcpListener;
 use tokio::sync::{mpsc, oneshot};
 use world::Clock;
 
-use super::metrics::Sources;
+use super::metrics::MetricSources;
 
 /// How often it is looked whether the operator is ready.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const READINESS_INTERVAL: Duration = Duration::from_secs(1);
 /// So many may ask for metrics at once; others wait.
-const QUESTIONS_MAX: usize = 4;
+const MAX_QUEUED_SCRAPES: usize = 4;
 
 /// What those who serve see of the thread that knows: axum wants what could be anywhere.
-pub(super) struct Window {
+pub(super) struct ServerState {
     is_ready: Arc<AtomicBool>,
-    questions: mpsc::Sender<Question>,
+    scrape_tx: mpsc::Sender<ScrapeRequest>,
 }
 
 /// Where somebody waits for a page of metrics.
-type Question = oneshot::Sender<String>;
+type ScrapeRequest = oneshot::Sender<String>;
 
 /// A window, and who answers at it, for ever.
-pub(super) fn open(sources: Sources, clock: Arc<dyn Clock>) -> (Window, impl Future<Output = ()>) {
-    let (questions, mut asked) = mpsc::channel::<Question>(QUESTIONS_MAX);
+pub(super) fn bridge(
+    sources: MetricSources,
+    clock: Arc<dyn Clock>,
+) -> (ServerState, impl Future<Output = ()>) {
+    let (scrape_tx, mut scrape_rx) = mpsc::channel::<ScrapeRequest>(MAX_QUEUED_SCRAPES);
     let is_ready = Arc::new(AtomicBool::new(false));
-    let window = Window { is_ready: Arc::clone(&is_ready), questions };
-    let answering = async move {
+    let state = ServerState { is_ready: Arc::clone(&is_ready), scrape_tx };
+    let responder = async move {
         loop {
             is_ready.store(sources.is_ready(), Ordering::Relaxed);
             tokio::select! {
                 biased;
-                Some(question) = asked.recv() => {
+                Some(reply_tx) = scrape_rx.recv() => {
                     // Who asked may have gone.
-                    let _ = question.send(sources.page().await);
+                    let _ = reply_tx.send(sources.render().await);
                 }
-                () = clock.sleep(LOOK_EVERY) => {}
+                () = clock.sleep(READINESS_INTERVAL) => {}
             }
         }
     };
-    (window, answering)
+    (state, responder)
 }
 
 /// Listens on `address`. `0.0.0.0` is every address of this machine, those of IPv6 as well if it has any.
 pub(super) async fn listen(address: SocketAddr) -> io::Result<TcpListener> {
     if address.ip() == Ipv4Addr::UNSPECIFIED
-        && let Ok(both) = TcpListener::bind((Ipv6Addr::UNSPECIFIED, address.port())).await
+        && let Ok(dual_stack) = TcpListener::bind((Ipv6Addr::UNSPECIFIED, address.port())).await
     {
-        return Ok(both);
+        return Ok(dual_stack);
     }
     TcpListener::bind(address).await
 }
 
 /// Serves what is seen through the window, for ever.
-pub(super) async fn serve(listener: TcpListener, window: Window) {
-    let Window { is_ready, questions } = window;
+pub(super) async fn serve(listener: TcpListener, state: ServerState) {
+    let ServerState { is_ready, scrape_tx } = state;
     let router = Router::new()
         .route("/livez", get(|| async { "ok\n" }))
         .route(
@@ -76,11 +79,11 @@ pub(super) async fn serve(listener: TcpListener, window: Window) {
         .route(
             "/metrics",
             get(async move || {
-                let (question, answer) = oneshot::channel();
+                let (reply_tx, reply) = oneshot::channel();
                 // Where nobody answers any more the question is dropped, and the wait is over.
-                let _ = questions.send(question).await;
-                let answer = answer.await.map_err(|_| StatusCode::SERVICE_UNAVAILABLE);
-                answer.map(|page| ([(CONTENT_TYPE, collectors::CONTENT_TYPE)], page))
+                let _ = scrape_tx.send(reply_tx).await;
+                let reply = reply.await.map_err(|_| StatusCode::SERVICE_UNAVAILABLE);
+                reply.map(|page| ([(CONTENT_TYPE, collectors::CONTENT_TYPE)], page))
             }),
         );
     if let Err(error) = axum::serve(listener, router).await {
@@ -95,11 +98,11 @@ mod tests {
     use super::{Ipv4Addr, Ipv6Addr, listen};
 
     #[test]
-    fn every_address_is_one_of_both_families() {
+    fn unspecified_address_accepts_ipv4_and_ipv6() {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build();
         let runtime = runtime.expect("a runtime");
-        let listening = listen((Ipv4Addr::UNSPECIFIED, 0).into());
-        let listener = runtime.block_on(listening).expect("a port");
+        let bind = listen((Ipv4Addr::UNSPECIFIED, 0).into());
+        let listener = runtime.block_on(bind).expect("a port");
         let port = listener.local_addr().expect("an address").port();
         for host in [IpAddr::from(Ipv4Addr::LOCALHOST), IpAddr::from(Ipv6Addr::LOCALHOST)] {
             if TcpListener::bind((host, 0)).is_err() {

@@ -19,71 +19,71 @@ use kube::{Api, Client};
 use world::World;
 
 /// How long a lease that nobody renews keeps others away.
-pub(super) const DURATION: Duration = Duration::from_secs(15);
+pub(super) const LEASE_DURATION: Duration = Duration::from_secs(15);
 /// How long its holder writes without a renewal.
-pub(super) const WRITES_FOR: Duration = Duration::from_secs(10);
+pub(super) const RENEW_DEADLINE: Duration = Duration::from_secs(10);
 /// How often its holder renews it, and others look.
-pub(super) const EVERY: Duration = Duration::from_secs(2);
+pub(super) const RETRY_PERIOD: Duration = Duration::from_secs(2);
 
 /// How long the API server may take for an answer. One that is gone says nothing: the next look goes another way.
-const ANSWER_MAX: Duration = Duration::from_secs(4);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// What was seen of a lease, and when that was new.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Seen {
+pub(super) struct ObservedLease {
     version: Option<String>,
     pub(super) holder: Option<String>,
     duration: Duration,
     /// By our clock, when this version was first seen.
-    since: Duration,
+    observed_at: Duration,
 }
 
 /// What to do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Step {
     /// It is nobody's, or its holder is gone.
-    Take,
+    Acquire,
     /// It is ours.
     Renew,
     /// It is another's.
     Wait,
 }
 
-fn decide(seen: &Seen, me: &str, now: Duration) -> Step {
-    match seen.holder.as_deref() {
-        None | Some("") => Step::Take,
-        Some(holder) if holder == me => Step::Renew,
-        Some(_) if now >= seen.since + seen.duration => Step::Take,
+fn decide(observed: &ObservedLease, identity: &str, now: Duration) -> Step {
+    match observed.holder.as_deref() {
+        None | Some("") => Step::Acquire,
+        Some(holder) if holder == identity => Step::Renew,
+        Some(_) if now >= observed.observed_at + observed.duration => Step::Acquire,
         Some(_) => Step::Wait,
     }
 }
 
 /// Takes a look into what was seen before.
-fn note(seen: &mut Seen, lease: &Lease, now: Duration) {
+fn observe(observed: &mut ObservedLease, lease: &Lease, now: Duration) {
     let version = lease.metadata.resource_version.clone();
-    if seen.version == version && version.is_some() {
+    if observed.version == version && version.is_some() {
         return;
     }
     let spec = lease.spec.clone().unwrap_or_default();
     let seconds = spec.lease_duration_seconds.and_then(|it| u64::try_from(it).ok());
-    *seen = Seen {
+    *observed = ObservedLease {
         version,
         holder: spec.holder_identity,
-        duration: seconds.map_or(DURATION, Duration::from_secs),
-        since: now,
+        duration: seconds.map_or(LEASE_DURATION, Duration::from_secs),
+        observed_at: now,
     };
 }
 
 /// Whether we may write.
 #[derive(Clone)]
-pub(super) struct Tenure {
-    until: Rc<Cell<Duration>>,
+pub(super) struct Leadership {
+    valid_until: Rc<Cell<Duration>>,
     world: World,
 }
 
-impl Tenure {
+impl Leadership {
     pub(super) fn new(world: World) -> Self {
-        Self { until: Rc::new(Cell::new(Duration::ZERO)), world }
+        Self { valid_until: Rc::new(Cell::new(Duration::ZERO)), world }
     }
 
     /// Whose clock counts.
@@ -92,64 +92,70 @@ impl Tenure {
     }
 
     /// Whether we hold the lease, for some time still.
-    pub(super) fn holds(&self) -> bool {
-        self.world.clock.tick() < self.until.get()
+    pub(super) fn is_leader(&self) -> bool {
+        self.world.clock.tick() < self.valid_until.get()
     }
 }
 
 /// Holds the lease whenever that is possible, for ever.
-pub(super) async fn keep(client: Client, namespace: &str, name: &str, me: &str, tenure: &Tenure) {
-    let clock = &tenure.world.clock;
-    let mut seen = Seen::default();
-    let mut told = String::new();
+pub(super) async fn run_election(
+    client: Client,
+    namespace: &str,
+    name: &str,
+    identity: &str,
+    leadership: &Leadership,
+) {
+    let clock = &leadership.world.clock;
+    let mut observed = ObservedLease::default();
+    let mut last_error = String::new();
     loop {
         // What is dropped before it is answered takes its connection with it.
-        let looked = tokio::select! {
+        let result = tokio::select! {
             biased;
-            looked = turn(client.clone(), namespace, name, me, &mut seen, tenure) => {
-                looked.map_err(|error| error.to_string())
+            result = try_acquire_or_renew(client.clone(), namespace, name, identity, &mut observed, leadership) => {
+                result.map_err(|error| error.to_string())
             }
-            () = clock.sleep(ANSWER_MAX) => Err(format!("no response within {ANSWER_MAX:?}")),
+            () = clock.sleep(REQUEST_TIMEOUT) => Err(format!("no response within {REQUEST_TIMEOUT:?}")),
         };
-        match looked {
-            Ok(()) => told.clear(),
-            Err(error) if error == told => {}
+        match result {
+            Ok(()) => last_error.clear(),
+            Err(error) if error == last_error => {}
             Err(error) => {
                 tracing::warn!(error, "cannot acquire or renew the leader lease");
-                told = error;
+                last_error = error;
             }
         }
-        clock.sleep(EVERY).await;
+        clock.sleep(RETRY_PERIOD).await;
     }
 }
 
 /// Looks once, and takes or renews the lease if it may.
-pub(super) async fn turn(
+pub(super) async fn try_acquire_or_renew(
     client: Client,
     namespace: &str,
     name: &str,
-    me: &str,
-    seen: &mut Seen,
-    tenure: &Tenure,
+    identity: &str,
+    observed: &mut ObservedLease,
+    leadership: &Leadership,
 ) -> Result<(), kube::Error> {
-    let before = tenure.world.clock.tick();
+    let started_at = leadership.world.clock.tick();
     let api: Api<Lease> = Api::namespaced(client, namespace);
-    let found = api.get_opt(name).await?;
-    let lease = found.clone().unwrap_or_default();
-    note(seen, &lease, tenure.world.clock.tick());
-    let step = decide(seen, me, tenure.world.clock.tick());
+    let existing = api.get_opt(name).await?;
+    let lease = existing.clone().unwrap_or_default();
+    observe(observed, &lease, leadership.world.clock.tick());
+    let step = decide(observed, identity, leadership.world.clock.tick());
     if step == Step::Wait {
         return Ok(());
     }
-    let now = MicroTime(stamp(tenure));
+    let now = MicroTime(timestamp(leadership));
     let mut spec = lease.spec.unwrap_or_default();
-    if step == Step::Take {
+    if step == Step::Acquire {
         spec.lease_transitions = Some(spec.lease_transitions.unwrap_or(0) + 1);
         spec.acquire_time = Some(now.clone());
     }
     let spec = LeaseSpec {
-        holder_identity: Some(me.to_owned()),
-        lease_duration_seconds: i32::try_from(DURATION.as_secs()).ok(),
+        holder_identity: Some(identity.to_owned()),
+        lease_duration_seconds: i32::try_from(LEASE_DURATION.as_secs()).ok(),
         renew_time: Some(now),
         ..spec
     };
@@ -160,37 +166,38 @@ pub(super) async fn turn(
         ..ObjectMeta::default()
     };
     let lease = Lease { metadata, spec: Some(spec) };
-    let written = match found {
+    let updated = match existing {
         Some(_) => api.replace(name, &PostParams::default(), &lease).await?,
         None => api.create(&PostParams::default(), &lease).await?,
     };
-    note(seen, &written, tenure.world.clock.tick());
-    if !tenure.holds() {
+    observe(observed, &updated, leadership.world.clock.tick());
+    if !leadership.is_leader() {
         tracing::info!(lease = name, "acquired the leader lease");
     }
-    tenure.until.set(before + WRITES_FOR);
+    leadership.valid_until.set(started_at + RENEW_DEADLINE);
     Ok(())
 }
 
-fn stamp(tenure: &Tenure) -> jiff::Timestamp {
-    jiff::Timestamp::from_millisecond(tenure.world.clock.wall_ms()).unwrap_or_default()
+fn timestamp(leadership: &Leadership) -> jiff::Timestamp {
+    jiff::Timestamp::from_millisecond(leadership.world.clock.wall_ms()).unwrap_or_default()
 }
 
 /// Gives the lease back, so that the next need not wait for its end.
-pub(super) async fn give_back(
+pub(super) async fn release(
     client: Client,
     namespace: &str,
     name: &str,
-    me: &str,
-    tenure: &Tenure,
+    identity: &str,
+    leadership: &Leadership,
 ) {
-    if !tenure.holds() {
+    if !leadership.is_leader() {
         return;
     }
-    tenure.until.set(Duration::ZERO);
+    leadership.valid_until.set(Duration::ZERO);
     let api: Api<Lease> = Api::namespaced(client, namespace);
     let Ok(Some(mut lease)) = api.get_opt(name).await else { return };
-    let Some(spec) = lease.spec.as_mut().filter(|it| it.holder_identity.as_deref() == Some(me))
+    let Some(spec) =
+        lease.spec.as_mut().filter(|it| it.holder_identity.as_deref() == Some(identity))
     else {
         return;
     };
@@ -210,7 +217,7 @@ mod tests {
 
     use super::*;
 
-    const fn s(seconds: u64) -> Duration {
+    const fn secs(seconds: u64) -> Duration {
         Duration::from_secs(seconds)
     }
 
@@ -229,37 +236,37 @@ mod tests {
     }
 
     #[test]
-    fn a_lease_that_is_renewed_is_never_taken() {
-        let mut seen = Seen::default();
-        for (at, version) in (0..100).map(|at| (s(10 * at), at.to_string())) {
-            note(&mut seen, &lease(&version, "other"), at);
-            assert_eq!(decide(&seen, "me", at), Step::Wait);
+    fn renewed_lease_is_never_acquired_by_another_replica() {
+        let mut observed = ObservedLease::default();
+        for (now, version) in (0..100).map(|now| (secs(10 * now), now.to_string())) {
+            observe(&mut observed, &lease(&version, "other"), now);
+            assert_eq!(decide(&observed, "me", now), Step::Wait);
         }
     }
 
     #[test]
-    fn a_lease_is_over_when_it_was_seen_unchanged_for_its_duration() {
-        let mut seen = Seen::default();
-        note(&mut seen, &lease("1", "other"), s(100));
-        note(&mut seen, &lease("1", "other"), s(110));
-        assert_eq!(decide(&seen, "me", s(114)), Step::Wait);
-        assert_eq!(decide(&seen, "me", s(115)), Step::Take);
+    fn lease_expires_when_observed_unchanged_for_its_duration() {
+        let mut observed = ObservedLease::default();
+        observe(&mut observed, &lease("1", "other"), secs(100));
+        observe(&mut observed, &lease("1", "other"), secs(110));
+        assert_eq!(decide(&observed, "me", secs(114)), Step::Wait);
+        assert_eq!(decide(&observed, "me", secs(115)), Step::Acquire);
     }
 
     #[test]
-    fn a_lease_of_nobody_is_taken_at_once_and_ones_own_renewed() {
-        assert_eq!(decide(&Seen::default(), "me", s(0)), Step::Take);
-        let mut seen = Seen::default();
-        note(&mut seen, &lease("1", "me"), s(0));
-        assert_eq!(decide(&seen, "me", s(1000)), Step::Renew);
-        note(&mut seen, &lease("2", ""), s(0));
-        assert_eq!(decide(&seen, "me", s(0)), Step::Take);
+    fn free_lease_is_acquired_immediately_and_own_lease_is_renewed() {
+        assert_eq!(decide(&ObservedLease::default(), "me", secs(0)), Step::Acquire);
+        let mut observed = ObservedLease::default();
+        observe(&mut observed, &lease("1", "me"), secs(0));
+        assert_eq!(decide(&observed, "me", secs(1000)), Step::Renew);
+        observe(&mut observed, &lease("2", ""), secs(0));
+        assert_eq!(decide(&observed, "me", secs(0)), Step::Acquire);
     }
 
     /// Time goes by twenty times as fast.
-    struct Hasty(Arc<dyn Clock>);
+    struct FastClock(Arc<dyn Clock>);
 
-    impl Clock for Hasty {
+    impl Clock for FastClock {
         fn wall_ms(&self) -> i64 {
             self.0.wall_ms()
         }
@@ -275,7 +282,7 @@ mod tests {
 
     /// As an API server does whose machine lost its power: it still seems to be there.
     #[test]
-    fn who_gets_no_answer_asks_on_another_connection() {
+    fn timed_out_request_is_retried_on_a_new_connection() {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let runtime = runtime.expect("a runtime");
         tokio::task::LocalSet::new().block_on(&runtime, async {
@@ -287,8 +294,8 @@ mod tests {
             config.root_cert = Some(Vec::new());
             let client = Client::try_from(config).expect("a client");
             let real = World::real(RealOptions::default());
-            let clock = Arc::new(Hasty(real.clock.clone()));
-            let tenure = Tenure::new(World { clock, ..real });
+            let clock = Arc::new(FastClock(real.clock.clone()));
+            let leadership = Leadership::new(World { clock, ..real });
             let connections = async {
                 let first = server.accept().await.expect("a connection");
                 let second = server.accept().await.expect("another one");
@@ -297,14 +304,14 @@ mod tests {
             tokio::select! {
                 biased;
                 () = connections => {}
-                () = keep(client, "klamm-system", "klamm-operator", "me", &tenure) => {}
+                () = run_election(client, "klamm-system", "klamm-operator", "me", &leadership) => {}
             }
         });
     }
 
     /// Whoever holds it has stopped to write before another may take it, however long its renewal took.
     #[test]
-    fn its_holder_stops_before_another_takes_it() {
-        assert!(WRITES_FOR + EVERY < DURATION);
+    fn leader_stops_writing_before_the_lease_expires() {
+        assert!(RENEW_DEADLINE + RETRY_PERIOD < LEASE_DURATION);
     }
 }

@@ -29,13 +29,14 @@ use crds::cluster::{ClusterReason, VolumePolicy};
 use crds::{Cluster, Key, Kind, Resource};
 use world::World;
 
-use crate::cluster::render::{self, Known};
+use crate::cluster::render::{self, RenderInputs};
 use crate::kafka::{Admin, AdminError};
 use crate::now::Now;
 use crate::platform::{
-    BrokerFailure, Event, Limits, Platform, PlatformError, Resources, Running, RunningNode, Working,
+    BrokerFailure, Event, Limits, Platform, PlatformError, PlatformFuture, Resources,
+    RunningBrokers, RunningNode,
 };
-use crate::reconcile::Next;
+use crate::reconcile::Requeue;
 use crate::security::SecurityPlatform;
 
 mod cache;
@@ -47,46 +48,46 @@ mod fake;
 mod http;
 mod kubeconfig;
 mod lease;
-mod machines;
 mod metrics;
 mod node_addresses;
+mod node_loss;
 mod pods;
 mod rejected;
-mod release;
 mod requests;
 mod run;
 mod security;
 mod subset;
 #[cfg(test)]
 mod tests;
+mod uninstall;
 mod volumes;
 mod watch;
 mod write;
 
 pub use check::check;
 pub use metrics::metrics;
-pub use release::{release, stop_and_release};
 pub use run::{Options, run};
+pub use uninstall::{remove_finalizers, stop_and_remove_finalizers};
 
-use cache::{Cache, Watched};
+use cache::{Cache, WatchedKind};
 use events::Events;
-use metrics::Counts;
+use metrics::Stats;
 use write::Writer;
 
 /// How long the planners wait for one answer of the brokers.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long they try again within one pass.
-const RETRY_FOR: Duration = Duration::from_secs(2);
+const RETRY_TIMEOUT: Duration = Duration::from_secs(2);
 /// Nobody has tried more brokers than that in one cluster.
-const BROKERS_MAX: i32 = 256;
+const MAX_BROKERS: i32 = 256;
 /// How many resources of a Cluster are looked at side by side.
-const SIDE_BY_SIDE: usize = 16;
+const MAX_CONCURRENT_RECONCILES: usize = 16;
 /// How often a group's figures are written at most, and everything is looked at: also what somebody changed behind our
 /// back in the brokers.
-const FIGURES_EVERY: Duration = Duration::from_secs(30);
+const LAG_UPDATE_INTERVAL: Duration = Duration::from_secs(30);
 /// See [`FIGURES_EVERY`]; a topic that somebody changed with a Kafka client is put right within five seconds, what a look
 /// takes among them.
-const RESYNC_EVERY: Duration = Duration::from_secs(4);
+const RESYNC_PERIOD: Duration = Duration::from_secs(4);
 /// What holds a resource until its deletion policy was followed.
 const FINALIZER: &str = "klamm.io/policy";
 
@@ -99,79 +100,87 @@ pub(crate) struct Kubernetes {
     admins: RefCell<BTreeMap<Key, security::Connection>>,
     security: security::Security,
     diagnoses: diagnosis::Diagnoses,
-    rejected: rejected::Rejected,
+    rejected: rejected::RejectedObjects,
     /// The image pull Secrets of new Clusters.
     pull_secrets: Vec<String>,
     /// The volume claims that may not have the size that was asked for last, by uid, and until when they are not asked again.
-    cannot_grow: RefCell<BTreeMap<String, (String, Duration)>>,
+    rejected_expansions: RefCell<BTreeMap<String, (String, Duration)>>,
     /// What has happened, for the metrics.
-    counts: Counts,
+    stats: Stats,
     image: String,
     namespace: String,
     /// The watched namespaces; all if there are none.
-    watched: Vec<String>,
+    watched_namespaces: Vec<String>,
     /// Whether the API server is OpenShift's. It is asked before any Cluster is looked at.
     is_openshift: Cell<bool>,
 }
 
 impl Kubernetes {
     /// What rendering needs to know of `cluster`.
-    fn known(&self, cluster: &Cluster) -> Known {
+    fn render_inputs(&self, cluster: &Cluster) -> RenderInputs {
         let cache = self.cache.borrow();
-        let mut known = pods::known(cluster, &cache);
+        let mut inputs = pods::render_inputs(cluster, &cache);
         // What runs is upgraded when a person says so, and not because an operator was.
-        known.image = pods::image(cluster, &cache).unwrap_or_else(|| self.image.clone());
-        known.operator_namespace.clone_from(&self.namespace);
-        known.is_openshift = self.is_openshift.get();
+        inputs.image = pods::image(cluster, &cache).unwrap_or_else(|| self.image.clone());
+        inputs.operator_namespace.clone_from(&self.namespace);
+        inputs.is_openshift = self.is_openshift.get();
         // Like the image, they are fixed at creation, so that changing the operator restarts no broker.
-        known.pull_secrets = match cache.sets_of(cluster).first() {
+        inputs.pull_secrets = match cache.stateful_sets(cluster).first() {
             Some(set) => {
-                let noted =
+                let annotation =
                     set["metadata"]["annotations"][render::PULL_SECRETS_ANNOTATION].as_str();
-                noted.into_iter().flat_map(|it| it.split(',')).map(str::to_owned).collect()
+                annotation.into_iter().flat_map(|it| it.split(',')).map(str::to_owned).collect()
             }
             None => self.pull_secrets.clone(),
         };
         let active = self.security.active(cluster);
-        known.tls = active.tls;
-        known.obstacle = known.obstacle.or(active.blocked);
-        known
+        inputs.tls = active.tls;
+        inputs.blocked = inputs.blocked.or(active.blocked);
+        inputs
     }
 
     /// What the Cluster's objects should be, and those of them that are not.
-    fn wanted(&self, cluster: &Cluster) -> (render::Rendered, Vec<serde_json::Value>) {
-        let known = self.known(cluster);
+    fn desired_objects(&self, cluster: &Cluster) -> (render::Rendered, Vec<serde_json::Value>) {
+        let inputs = self.render_inputs(cluster);
         let cache = self.cache.borrow();
-        let cluster = pods::as_it_may_be(cluster, &cache);
-        let rendered = render::render(&cluster, &known);
-        let missing = rendered.objects.iter().filter(|it| !cache.holds(it)).cloned().collect();
-        (rendered, missing)
+        let cluster = pods::effective_cluster(cluster, &cache);
+        let rendered = render::render(&cluster, &inputs);
+        let out_of_sync =
+            rendered.objects.iter().filter(|it| !cache.is_in_sync(it)).cloned().collect();
+        (rendered, out_of_sync)
     }
 
     /// The Cluster as far as it can be had by now, and why not the rest of it; or why nothing can be made of it.
-    fn possible(&self, cluster: &Cluster) -> Result<(Cluster, Option<BrokerFailure>), String> {
-        if let Some(why) = bad_name(cluster) {
-            return Err(why);
+    fn feasible_cluster(
+        &self,
+        cluster: &Cluster,
+    ) -> Result<(Cluster, Option<BrokerFailure>), String> {
+        if let Some(message) = name_error(cluster) {
+            return Err(message);
         }
         let cache = self.cache.borrow();
-        if let Some(why) = volumes::left_behind(cluster, &cache) {
-            return Err(why);
+        if let Some(message) = volumes::orphaned_volumes_error(cluster, &cache) {
+            return Err(message);
         }
-        let (possible, waits) = pods::with_free_ids(cluster, &cache)?;
-        let (possible, gap) = pods::without_gaps(&possible, &cache);
-        Ok((possible, gap.map(BrokerFailure::InvalidSpec).or(waits.map(BrokerFailure::Draining))))
+        let (feasible, wait_reason) = pods::without_conflicting_pools(cluster, &cache)?;
+        let (feasible, gap) = pods::without_gaps(&feasible, &cache);
+        Ok((
+            feasible,
+            gap.map(BrokerFailure::InvalidSpec).or(wait_reason.map(BrokerFailure::Draining)),
+        ))
     }
 
     async fn run_brokers(&self, cluster: &Cluster) -> Result<(), PlatformError> {
-        let (cluster, _) = &self.possible(cluster).map_err(PlatformError::Invalid)?;
-        let (rendered, missing) = self.wanted(cluster);
+        let (cluster, _) = &self.feasible_cluster(cluster).map_err(PlatformError::Invalid)?;
+        let (rendered, out_of_sync) = self.desired_objects(cluster);
         let now = self.world.clock.tick();
-        for object in missing.iter().filter(|it| self.rejected.is_due(it, now)) {
+        for object in out_of_sync.iter().filter(|it| self.rejected.is_due(it, now)) {
             let live = self.cache.borrow().object(object);
             // First: who dies in between finds them again.
-            let misled = pods::misled(object, live.as_deref(), &self.cache.borrow());
-            for pod in misled {
-                self.writer.ask_for_restart(&pod).await?;
+            let stale_pods =
+                pods::pods_with_stale_config(object, live.as_deref(), &self.cache.borrow());
+            for pod in stale_pods {
+                self.writer.request_restart(&pod).await?;
             }
             let version = match self.writer.apply(object, live.as_deref()).await {
                 Ok(version) => version,
@@ -185,62 +194,62 @@ impl Kubernetes {
             {
                 self.emit(warning);
             }
-            self.cache.borrow_mut().was_applied(object, version);
+            self.cache.borrow_mut().record_apply(object, version);
         }
-        let claims = volumes::unmarked_claims(cluster, &self.cache.borrow());
+        let claims = volumes::claims_without_formed_label(cluster, &self.cache.borrow());
         for claim in claims {
-            self.writer.mark(&claim, render::FORMED_LABEL).await?;
+            self.writer.set_label(&claim, render::FORMED_LABEL).await?;
         }
-        self.grow_volumes(cluster).await?;
+        self.expand_volumes(cluster).await?;
         let claims = volumes::unlabeled_claims(cluster, &self.cache.borrow());
         for claim in claims {
             let metadata = render::claim_metadata(&cluster.spec);
             self.writer.merge(&claim, serde_json::json!({ "metadata": metadata })).await?;
         }
         // What is no longer rendered: the Services of a listener that went, the budget of one who wants none.
-        let superfluous = self.cache.borrow().superfluous(cluster, &rendered);
-        for object in superfluous {
+        let obsolete = self.cache.borrow().obsolete_objects(cluster, &rendered);
+        for object in obsolete {
             self.writer.delete(&object).await?;
         }
         let pods = node_addresses::unresolved(cluster, &self.cache.borrow());
         node_addresses::resolve(&self.writer, cluster, &pods).await
     }
 
-    async fn take_node_away(
+    async fn remove_node(
         &self,
         cluster: &Cluster,
         node: &RunningNode,
     ) -> Result<(), PlatformError> {
-        let (of, ordinal) = node.pod.rsplit_once('-').unwrap_or_default();
-        let sets = self.cache.borrow().sets_of(cluster);
-        let set = sets.into_iter().find(|it| it["metadata"]["name"] == *of);
+        let (set_name, ordinal) = node.pod.rsplit_once('-').unwrap_or_default();
+        let sets = self.cache.borrow().stateful_sets(cluster);
+        let set = sets.into_iter().find(|it| it["metadata"]["name"] == *set_name);
         let (Some(set), Ok(ordinal)) = (set, ordinal.parse::<i32>()) else { return Ok(()) };
         // The ordinals of a StatefulSet follow each other: one in the middle cannot go.
-        let there = pods::ordinals_of(&set);
-        let left = if there.end == ordinal + 1 {
-            there.start..ordinal
-        } else if there.start == ordinal {
-            ordinal + 1..there.end
+        let ordinals = pods::ordinals(&set);
+        let remaining = if ordinals.end == ordinal + 1 {
+            ordinals.start..ordinal
+        } else if ordinals.start == ordinal {
+            ordinal + 1..ordinals.end
         } else {
             return Ok(());
         };
-        self.writer.scale(&set, &left).await
+        self.writer.scale(&set, &remaining).await
     }
 
     /// Counts a pod that is gone although its broker ran, and tells people: who ends in order is seen to have ended first. With
     /// its Cluster all may go as it likes.
-    fn note_gone(&self, watched: Watched, gone: &serde_json::Value) {
-        let is_forced = watched == Watched::Pod && pods::is_running(gone);
-        let Some(about) = cache::cluster_of_object(gone).filter(|_| is_forced) else { return };
+    fn on_deleted(&self, kind: WatchedKind, object: &serde_json::Value) {
+        let is_forced = kind == WatchedKind::Pod && pods::is_running(object);
+        let Some(regarding) = cache::owning_cluster(object).filter(|_| is_forced) else { return };
         let resources = self.resources();
-        let cluster = resources.cluster(&about);
+        let cluster = resources.cluster(&regarding);
         if cluster.is_none_or(|it| it.metadata.deletion_timestamp.is_some()) {
             return;
         }
-        self.counts.forced_deletes.update(|count| count + 1);
-        let pod = gone["metadata"]["name"].as_str().unwrap_or_default();
+        self.stats.forced_deletes.update(|count| count + 1);
+        let pod = object["metadata"]["name"].as_str().unwrap_or_default();
         self.emit(Event {
-            about,
+            regarding,
             is_warning: true,
             reason: ClusterReason::ForcedDelete.as_str().to_owned(),
             message: format!(
@@ -254,9 +263,9 @@ impl Kubernetes {
     fn oom_warning(&self, object: &serde_json::Value) -> Option<Event> {
         let killed_at = pods::oom_killed_at(object)?;
         let before = self.cache.borrow().object(object)?;
-        let about = cache::cluster_of_object(object)?;
+        let regarding = cache::owning_cluster(object)?;
         (pods::oom_killed_at(&before) != Some(killed_at)).then(|| Event {
-            about,
+            regarding,
             is_warning: true,
             reason: ClusterReason::OutOfMemory.as_str().to_owned(),
             message: pods::oom_message(object),
@@ -264,27 +273,27 @@ impl Kubernetes {
     }
 
     /// Takes a new or changed object from a watch.
-    fn observe(&self, watched: Watched, object: serde_json::Value, woken: &watch::Woken) {
+    fn on_applied(&self, kind: WatchedKind, object: serde_json::Value, triggers: &watch::Triggers) {
         if let Some(warning) = self.oom_warning(&object) {
             self.emit(warning);
         }
-        woken.note(self.cache.borrow_mut().applied(watched, object));
+        triggers.add(self.cache.borrow_mut().on_applied(kind, object));
     }
 
     async fn stop_brokers(&self, cluster: &Cluster) -> Result<(), PlatformError> {
         // What the Cluster owns goes with it; volumes are owned by nobody.
-        let sets = self.cache.borrow().sets_of(cluster);
+        let sets = self.cache.borrow().stateful_sets(cluster);
         // Deleting the CRD deletes a protected Cluster without asking the admission policy.
-        let stay = cluster.spec.storage.on_delete == VolumePolicy::Retain
+        let is_retained = cluster.spec.storage.on_delete == VolumePolicy::Retain
             || cluster.spec.paused
             || cluster.spec.deletion_protection;
-        if stay || goes_alone(cluster, &sets) {
+        if is_retained || is_orphan_deletion(cluster, &sets) {
             return Ok(());
         }
         for set in &sets {
             self.writer.delete(set).await?;
         }
-        let claims = self.cache.borrow().claims_of(cluster);
+        let claims = self.cache.borrow().claims(cluster);
         for claim in &claims {
             self.writer.delete(claim).await?;
         }
@@ -294,14 +303,14 @@ impl Kubernetes {
 
 /// Whether a Cluster was deleted without its brokers (`--cascade=orphan`). Kubernetes notes that on it, and takes the
 /// note away once nobody owns them any more.
-fn goes_alone(cluster: &Cluster, sets: &[Rc<serde_json::Value>]) -> bool {
-    const NOTE: &str = "orphan";
-    cluster.metadata.finalizers.iter().flatten().any(|it| it == NOTE)
-        || sets.iter().any(|set| write::controller(set).is_none())
+fn is_orphan_deletion(cluster: &Cluster, sets: &[Rc<serde_json::Value>]) -> bool {
+    const ORPHAN_FINALIZER: &str = "orphan";
+    cluster.metadata.finalizers.iter().flatten().any(|it| it == ORPHAN_FINALIZER)
+        || sets.iter().any(|set| write::controller_uid(set).is_none())
 }
 
 /// The pod of a node, by which it is named to the API server.
-fn pod_of(cluster: &Cluster, node: &RunningNode) -> serde_json::Value {
+fn pod_ref(cluster: &Cluster, node: &RunningNode) -> serde_json::Value {
     serde_json::json!({
         "kind": "Pod",
         "metadata": { "name": node.pod, "namespace": cluster.metadata.namespace, "uid": node.uid },
@@ -310,52 +319,59 @@ fn pod_of(cluster: &Cluster, node: &RunningNode) -> serde_json::Value {
 
 /// A warning if applying `wanted`, which resulted in `version`, reverted a manual edit of the NetworkPolicy.
 fn drift_warning(
-    wanted: &serde_json::Value,
+    desired: &serde_json::Value,
     live: &serde_json::Value,
     version: Option<&str>,
 ) -> Option<Event> {
     let hash =
         |it: &serde_json::Value| it["metadata"]["annotations"][render::RENDERED_ANNOTATION].clone();
-    let was_edited = wanted["kind"] == "NetworkPolicy"
-        && hash(wanted) == hash(live)
+    let was_edited = desired["kind"] == "NetworkPolicy"
+        && hash(desired) == hash(live)
         && live["metadata"]["resourceVersion"].as_str() != version;
     let hint = "use networkPolicyPeers in a listener, or spec.networkPolicy";
     Some(Event {
-        about: cache::cluster_of_object(wanted).filter(|_| was_edited)?,
+        regarding: cache::owning_cluster(desired).filter(|_| was_edited)?,
         is_warning: true,
         reason: ClusterReason::DriftCorrected.as_str().to_owned(),
-        message: format!("reverted a manual change to {}; hint: {hint}", write::named(wanted)),
+        message: format!("reverted a manual change to {}; hint: {hint}", write::log_name(desired)),
     })
 }
 
 /// Which addresses outside are not known yet.
-fn awaited(rendered: &render::Rendered) -> Option<String> {
-    let names = rendered.missing.join(", ");
+fn pending_addresses(rendered: &render::Rendered) -> Option<String> {
+    let names = rendered.pending_listeners.join(", ");
     (!names.is_empty())
         .then(|| format!("waiting for Kubernetes to assign an address to listener {names}"))
 }
 
 /// Why a Gateway has refused one of the Cluster's TLSRoutes, if one has.
 fn unaccepted_route(cluster: &Cluster, cache: &Cache) -> Option<String> {
-    let routes =
-        cache.of_cluster(Watched::TlsRoute, &crds::resource::key(Kind::Cluster, &cluster.metadata));
+    let routes = cache.cluster_objects(
+        WatchedKind::TlsRoute,
+        &crds::resource::key(Kind::Cluster, &cluster.metadata),
+    );
     routes.iter().find_map(|route| {
         let parents = route["status"]["parents"].as_array()?.iter();
         let mut conditions = parents.filter_map(|it| it["conditions"].as_array()).flatten();
-        let refused = conditions.find(|it| it["type"] == "Accepted" && it["status"] == "False")?;
-        Some(format!("{} is not accepted: {}", write::named(route), refused["message"].as_str()?))
+        let rejection =
+            conditions.find(|it| it["type"] == "Accepted" && it["status"] == "False")?;
+        Some(format!(
+            "{} is not accepted: {}",
+            write::log_name(route),
+            rejection["message"].as_str()?
+        ))
     })
 }
 
 /// Why nothing can be made of this Cluster's name.
-fn bad_name(cluster: &Cluster) -> Option<String> {
+fn name_error(cluster: &Cluster) -> Option<String> {
     let name = cluster.metadata.name.as_deref().unwrap_or_default();
-    let is_label = name.len() <= render::NAME_MAX && !name.contains('.');
+    let is_label = name.len() <= render::MAX_NAME_LEN && !name.contains('.');
     (!is_label).then(|| {
         format!(
             "the name {name} cannot be used for pods: it must have at most {} letters, digits and \
              hyphens, and no dot; hint: create a Cluster with another name",
-            render::NAME_MAX
+            render::MAX_NAME_LEN
         )
     })
 }
@@ -363,77 +379,86 @@ fn bad_name(cluster: &Cluster) -> Option<String> {
 impl Platform for Kubernetes {
     fn limits(&self) -> Limits {
         Limits {
-            max_brokers: BROKERS_MAX,
-            side_by_side: SIDE_BY_SIDE,
-            group_figures_every: FIGURES_EVERY,
-            resync_every: RESYNC_EVERY,
+            max_brokers: MAX_BROKERS,
+            max_concurrent_reconciles: MAX_CONCURRENT_RECONCILES,
+            lag_update_interval: LAG_UPDATE_INTERVAL,
+            resync_period: RESYNC_PERIOD,
         }
     }
 
     fn watches(&self, namespace: &str) -> bool {
-        self.watched.is_empty() || self.watched.iter().any(|it| it == namespace)
+        self.watched_namespaces.is_empty()
+            || self.watched_namespaces.iter().any(|it| it == namespace)
     }
 
     fn resources(&self) -> Rc<Resources> {
         self.cache.borrow().resources()
     }
 
-    fn brokers(&self, cluster: &Cluster) -> Option<Running> {
-        let (cluster, unmet) = match self.possible(cluster) {
-            Ok(possible) => possible,
-            Err(why) => {
-                let failure = Some(BrokerFailure::InvalidSpec(why));
-                return Some(Running { is_as_wanted: true, failure, ..Running::default() });
+    fn brokers(&self, cluster: &Cluster) -> Option<RunningBrokers> {
+        let (cluster, spec_failure) = match self.feasible_cluster(cluster) {
+            Ok(feasible) => feasible,
+            Err(message) => {
+                let failure = Some(BrokerFailure::InvalidSpec(message));
+                return Some(RunningBrokers {
+                    is_synced: true,
+                    failure,
+                    ..RunningBrokers::default()
+                });
             }
         };
         let cluster = &cluster;
-        let (rendered, missing) = self.wanted(cluster);
+        let (rendered, out_of_sync) = self.desired_objects(cluster);
         let cache = self.cache.borrow();
-        let superfluous = cache.superfluous(cluster, &rendered);
-        let unmarked = volumes::unmarked_claims(cluster, &cache);
-        let may_be = pods::as_it_may_be(cluster, &cache);
-        let blocked = awaited(&rendered)
-            .filter(|_| !rendered.is_whole)
+        let obsolete = cache.obsolete_objects(cluster, &rendered);
+        let unmarked = volumes::claims_without_formed_label(cluster, &cache);
+        let effective = pods::effective_cluster(cluster, &cache);
+        let blocked = pending_addresses(&rendered)
+            .filter(|_| !rendered.is_complete)
             .map(|it| it + "; changes to the brokers wait for it");
-        let waits = self.known(cluster).obstacle.or(blocked);
-        let rejected = missing.iter().find_map(|it| self.rejected.failure(it));
+        let wait_reason = self.render_inputs(cluster).blocked.or(blocked);
+        let rejected = out_of_sync.iter().find_map(|it| self.rejected.failure(it));
         let mut running = match (
-            pods::running(&may_be, &cluster.spec, &cache, self.world.clock.wall_ms()),
-            &waits,
+            pods::running_brokers(&effective, &cluster.spec, &cache, self.world.clock.wall_ms()),
+            &wait_reason,
         ) {
             (None, None) => return None,
             (running, _) => running.unwrap_or_default(),
         };
         let image = cluster.spec.image.clone().or_else(|| pods::image(cluster, &cache));
-        running.upgrade = image.filter(|it| *it != self.image).map(|_| self.image.clone());
-        running.smaller = volumes::smaller_than_declared(&may_be, &cache);
-        running.pending = awaited(&rendered).or_else(|| unaccepted_route(cluster, &cache));
-        running.failure =
-            running.failure.or(rejected).or(waits.map(BrokerFailure::Starting)).or(unmet);
-        running.is_as_wanted =
-            !missing.iter().any(|it| self.rejected.is_due(it, self.world.clock.tick()))
+        running.newer_image = image.filter(|it| *it != self.image).map(|_| self.image.clone());
+        running.pending_expansion = volumes::pending_expansion(&effective, &cache);
+        running.pending_listener =
+            pending_addresses(&rendered).or_else(|| unaccepted_route(cluster, &cache));
+        running.failure = running
+            .failure
+            .or(rejected)
+            .or(wait_reason.map(BrokerFailure::Starting))
+            .or(spec_failure);
+        running.is_synced =
+            !out_of_sync.iter().any(|it| self.rejected.is_due(it, self.world.clock.tick()))
                 && volumes::unlabeled_claims(cluster, &cache).is_empty()
-                && cache.sets_of(cluster).iter().all(|set| pods::is_observed(set))
-                && superfluous.is_empty()
+                && cache.stateful_sets(cluster).iter().all(|set| pods::is_observed(set))
+                && obsolete.is_empty()
                 && unmarked.is_empty()
                 && node_addresses::unresolved(cluster, &cache).is_empty()
-                && self.to_grow(cluster).is_empty();
+                && self.claims_to_expand(cluster).is_empty();
         Some(running)
     }
 
-    fn run_brokers<'a>(&'a self, cluster: &'a Cluster, _: i32) -> Working<'a, ()> {
+    fn run_brokers<'a>(&'a self, cluster: &'a Cluster, _: i32) -> PlatformFuture<'a, ()> {
         Box::pin(self.run_brokers(cluster))
     }
 
-    fn stop_brokers<'a>(&'a self, cluster: &'a Cluster) -> Working<'a, ()> {
+    fn stop_brokers<'a>(&'a self, cluster: &'a Cluster) -> PlatformFuture<'a, ()> {
         Box::pin(self.stop_brokers(cluster))
     }
 
     fn diagnose<'a>(
         &'a self,
         cluster: &'a Cluster,
-        running: &'a Running,
-    ) -> Working<'a, Option<BrokerFailure>> {
+        running: &'a RunningBrokers,
+    ) -> PlatformFuture<'a, Option<BrokerFailure>> {
         Box::pin(async move { Ok(self.find_cause(cluster, running).await) })
     }
 
@@ -441,16 +466,20 @@ impl Platform for Kubernetes {
         &'a self,
         cluster: &'a Cluster,
         node: &'a RunningNode,
-    ) -> Working<'a, Option<String>> {
+    ) -> PlatformFuture<'a, Option<String>> {
         Box::pin(self.dry_run_pod(cluster, node))
     }
 
-    fn restart_node<'a>(&'a self, cluster: &'a Cluster, node: &'a RunningNode) -> Working<'a, ()> {
-        let pod = pod_of(cluster, node);
+    fn restart_node<'a>(
+        &'a self,
+        cluster: &'a Cluster,
+        node: &'a RunningNode,
+    ) -> PlatformFuture<'a, ()> {
+        let pod = pod_ref(cluster, node);
         Box::pin(async move { self.writer.delete(&pod).await })
     }
 
-    fn remove_volume<'a>(&'a self, cluster: &'a Cluster, id: i32) -> Working<'a, ()> {
+    fn remove_volume<'a>(&'a self, cluster: &'a Cluster, id: i32) -> PlatformFuture<'a, ()> {
         Box::pin(self.remove_volume(cluster, id))
     }
 
@@ -458,20 +487,20 @@ impl Platform for Kubernetes {
         &'a self,
         cluster: &'a Cluster,
         node: &'a RunningNode,
-    ) -> Working<'a, ()> {
+    ) -> PlatformFuture<'a, ()> {
         Box::pin(self.replace_volume(cluster, node))
     }
 
-    fn take_node_away<'a>(
+    fn remove_node<'a>(
         &'a self,
         cluster: &'a Cluster,
         node: &'a RunningNode,
-    ) -> Working<'a, ()> {
-        Box::pin(self.take_node_away(cluster, node))
+    ) -> PlatformFuture<'a, ()> {
+        Box::pin(self.remove_node(cluster, node))
     }
 
     fn cluster_id(&self, cluster: &Cluster) -> Option<String> {
-        Some(self.known(cluster).cluster_id)
+        Some(self.render_inputs(cluster).cluster_id)
     }
 
     fn admin(&self, cluster: &Key) -> Result<Rc<dyn Admin>, AdminError> {
@@ -482,7 +511,7 @@ impl Platform for Kubernetes {
         Some(self)
     }
 
-    fn hold<'a>(&'a self, resource: &'a Resource) -> Working<'a, ()> {
+    fn ensure_finalizer<'a>(&'a self, resource: &'a Resource) -> PlatformFuture<'a, ()> {
         Box::pin(async move {
             if needs_finalizer(resource) == has_finalizer(resource) {
                 return Ok(());
@@ -491,7 +520,7 @@ impl Platform for Kubernetes {
         })
     }
 
-    fn write_status<'a>(&'a self, resource: &'a Resource) -> Working<'a, ()> {
+    fn write_status<'a>(&'a self, resource: &'a Resource) -> PlatformFuture<'a, ()> {
         Box::pin(async move {
             let (key, uid) = (resource.key(), resource.meta().uid.as_ref());
             // A look may take minutes where brokers do not answer. What it found is not said of the next one of this
@@ -501,18 +530,18 @@ impl Platform for Kubernetes {
                     "{key} was deleted during the reconcile"
                 )));
             }
-            let written = self.writer.status(resource).await?;
+            let updated = self.writer.update_status(resource).await?;
             // The watch tells it too, later; until then the next pass would write it again.
-            self.cache.borrow_mut().written(written);
+            self.cache.borrow_mut().record_write(updated);
             Ok(())
         })
     }
 
-    fn stays<'a>(&'a self, cluster: &'a Key) -> Working<'a, bool> {
-        Box::pin(self.writer.stays(cluster))
+    fn cluster_exists<'a>(&'a self, cluster: &'a Key) -> PlatformFuture<'a, bool> {
+        Box::pin(self.writer.cluster_exists(cluster))
     }
 
-    fn release<'a>(&'a self, key: &'a Key) -> Working<'a, ()> {
+    fn remove_finalizer<'a>(&'a self, key: &'a Key) -> PlatformFuture<'a, ()> {
         Box::pin(async move {
             let resource = self.cache.borrow().resources().get(key).cloned();
             match resource {
@@ -525,18 +554,18 @@ impl Platform for Kubernetes {
     }
 
     fn emit(&self, event: Event) {
-        let about = self.cache.borrow().resources().get(&event.about).cloned();
-        if let Some(about) = about {
-            self.events.tell(&about, event);
+        let resource = self.cache.borrow().resources().get(&event.regarding).cloned();
+        if let Some(resource) = resource {
+            self.events.enqueue(&resource, event);
         }
     }
 
-    fn look_began(&self, key: &Key) {
-        self.counts.began(key, Now::of(&*self.world.clock));
+    fn reconcile_started(&self, key: &Key) {
+        self.stats.reconcile_started(key, Now::from_clock(&*self.world.clock));
     }
 
-    fn look_ended(&self, key: &Key, next: Next) {
-        self.counts.ended(key, next, Now::of(&*self.world.clock));
+    fn reconcile_finished(&self, key: &Key, next: Requeue) {
+        self.stats.reconcile_finished(key, next, Now::from_clock(&*self.world.clock));
     }
 }
 
@@ -554,7 +583,7 @@ fn needs_finalizer(resource: &Resource) -> bool {
 }
 
 /// The key of the Cluster that an object of ours belongs to, by its labels.
-fn cluster_of(
+fn cluster_from_labels(
     labels: Option<&BTreeMap<String, String>>,
     namespace: Option<&String>,
 ) -> Option<Key> {

@@ -13,14 +13,14 @@ use kube::Api;
 use kube::api::ListParams;
 use serde_json::{Value, json};
 
-use super::cache::{Cache, Watched};
+use super::cache::{Cache, WatchedKind};
 use super::render::{ADDRESS_TYPES_ANNOTATION, address_annotation};
 use super::write::Writer;
 use crate::platform::PlatformError;
 
 /// The address that a pod advertises for a listener: the one that was looked up, or else its node's primary one.
-pub(super) fn of_pod<'a>(pod: &'a Value, listener: &str) -> Option<&'a str> {
-    if wanted_types(pod).contains_key(listener) {
+pub(super) fn advertised_address<'a>(pod: &'a Value, listener: &str) -> Option<&'a str> {
+    if requested_types(pod).contains_key(listener) {
         pod["metadata"]["annotations"][address_annotation(listener)].as_str()
     } else {
         pod["status"]["hostIP"].as_str()
@@ -28,7 +28,7 @@ pub(super) fn of_pod<'a>(pod: &'a Value, listener: &str) -> Option<&'a str> {
 }
 
 /// The address types that a pod was created with, by listener.
-fn wanted_types(pod: &Value) -> BTreeMap<String, Vec<String>> {
+fn requested_types(pod: &Value) -> BTreeMap<String, Vec<String>> {
     let types = pod["metadata"]["annotations"][ADDRESS_TYPES_ANNOTATION].as_str();
     types.and_then(|it| serde_json::from_str(it).ok()).unwrap_or_default()
 }
@@ -36,11 +36,13 @@ fn wanted_types(pod: &Value) -> BTreeMap<String, Vec<String>> {
 /// The scheduled pods that lack an address.
 pub(super) fn unresolved(cluster: &Cluster, cache: &Cache) -> Vec<Rc<Value>> {
     let key = crds::resource::key(Kind::Cluster, &cluster.metadata);
-    let mut pods = cache.of_cluster(Watched::Pod, &key);
+    let mut pods = cache.cluster_objects(WatchedKind::Pod, &key);
     pods.retain(|pod| {
         pod["spec"]["nodeName"].is_string()
             && pod["metadata"]["deletionTimestamp"].is_null()
-            && wanted_types(pod).keys().any(|listener| of_pod(pod, listener).is_none())
+            && requested_types(pod)
+                .keys()
+                .any(|listener| advertised_address(pod, listener).is_none())
     });
     pods
 }
@@ -62,10 +64,10 @@ pub(super) async fn resolve(
 async fn resolve_pod(writer: &Writer, cluster: &Cluster, pod: &Value) -> Result<(), PlatformError> {
     let node = pod["spec"]["nodeName"].as_str().unwrap_or_default();
     let mut annotations = json!({});
-    for name in wanted_types(pod).into_keys() {
+    for name in requested_types(pod).into_keys() {
         let listener = cluster.spec.listeners.iter().find(|it| it.name == name);
         let address = match listener.filter(|it| !it.node_address_types.is_empty()) {
-            Some(listener) => json!(look_up(writer, node, listener).await?),
+            Some(listener) => json!(lookup_address(writer, node, listener).await?),
             None => pod["status"]["hostIP"].clone(),
         };
         annotations[address_annotation(&name)] = address;
@@ -83,19 +85,20 @@ pub(super) async fn check(
 ) -> Result<(), PlatformError> {
     let Some(node) = pod["spec"]["nodeName"].as_str() else { return Ok(()) };
     for listener in cluster.spec.listeners.iter().filter(|it| !it.node_address_types.is_empty()) {
-        look_up(writer, node, listener).await?;
+        lookup_address(writer, node, listener).await?;
     }
     Ok(())
 }
 
-async fn look_up(
+async fn lookup_address(
     writer: &Writer,
     node: &str,
     listener: &Listener,
 ) -> Result<String, PlatformError> {
     let nodes: Api<Node> = Api::all(writer.client().clone());
-    let found = nodes.list(&ListParams::default().fields(&format!("metadata.name={node}"))).await;
-    let found = found.map_err(|error| match error {
+    let response =
+        nodes.list(&ListParams::default().fields(&format!("metadata.name={node}"))).await;
+    let response = response.map_err(|error| match error {
         kube::Error::Api(status) if status.code == 403 => PlatformError::Forbidden(
             "nodeAddressTypes needs permission to list nodes; hint: set the chart value \
              nodeAccess=true"
@@ -104,7 +107,7 @@ async fn look_up(
         other => PlatformError::Failed(format!("Node {node}: {other}")),
     })?;
     let addresses: Vec<_> =
-        found.items.into_iter().filter_map(|it| it.status?.addresses).flatten().collect();
+        response.items.into_iter().filter_map(|it| it.status?.addresses).flatten().collect();
     let types = &listener.node_address_types;
     let address =
         types.iter().find_map(|type_| addresses.iter().find(|it| json!(type_) == it.type_));

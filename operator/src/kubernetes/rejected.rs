@@ -13,9 +13,9 @@ const RETRY_AFTER: Duration = Duration::from_secs(20);
 
 /// Errors by the hash of the rendered object, with the time of the next attempt.
 #[derive(Default)]
-pub(super) struct Rejected(RefCell<BTreeMap<String, (BrokerFailure, Duration)>>);
+pub(super) struct RejectedObjects(RefCell<BTreeMap<String, (BrokerFailure, Duration)>>);
 
-impl Rejected {
+impl RejectedObjects {
     /// Remembers the error if the Cluster can do without the object, and otherwise returns it.
     pub(super) fn tolerate(
         &self,
@@ -25,18 +25,18 @@ impl Rejected {
     ) -> Result<(), PlatformError> {
         let is_optional = object["metadata"]["labels"][render::LISTENER_LABEL].is_string();
         let failure = match error {
-            PlatformError::Invalid(why) if is_optional => BrokerFailure::InvalidSpec(why),
-            PlatformError::Forbidden(why) if is_optional => BrokerFailure::Forbidden(why),
+            PlatformError::Invalid(message) if is_optional => BrokerFailure::InvalidSpec(message),
+            PlatformError::Forbidden(message) if is_optional => BrokerFailure::Forbidden(message),
             error => return Err(error),
         };
-        let mut all = self.0.borrow_mut();
-        all.retain(|_, (_, until)| now < *until + RETRY_AFTER);
-        all.insert(hash(object).to_owned(), (failure, now + RETRY_AFTER));
+        let mut failures = self.0.borrow_mut();
+        failures.retain(|_, (_, retry_at)| now < *retry_at + RETRY_AFTER);
+        failures.insert(hash(object).to_owned(), (failure, now + RETRY_AFTER));
         Ok(())
     }
 
     pub(super) fn is_due(&self, object: &Value, now: Duration) -> bool {
-        self.0.borrow().get(hash(object)).is_none_or(|(_, until)| *until <= now)
+        self.0.borrow().get(hash(object)).is_none_or(|(_, retry_at)| *retry_at <= now)
     }
 
     pub(super) fn failure(&self, object: &Value) -> Option<BrokerFailure> {

@@ -13,11 +13,11 @@ use tower::{Layer, Service};
 
 /// What there was, since the start.
 #[derive(Clone, Default)]
-pub(super) struct Requests(Arc<Mutex<BTreeMap<Asked, u64>>>);
+pub(super) struct RequestCounts(Arc<Mutex<BTreeMap<RequestLabels, u64>>>);
 
 /// A kind of request, and what was answered.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Asked {
+pub(super) struct RequestLabels {
     /// As roles name it: `get`, `list`, `watch`, `patch`.
     pub(super) verb: &'static str,
     /// The same: `pods`, `topics/status`.
@@ -26,7 +26,7 @@ pub(super) struct Asked {
     pub(super) code: Option<u16>,
 }
 
-impl Requests {
+impl RequestCounts {
     /// A client whose requests are counted here.
     ///
     /// # Errors
@@ -36,30 +36,30 @@ impl Requests {
     }
 
     /// How many there were of each kind.
-    pub(super) fn counted(&self) -> BTreeMap<Asked, u64> {
+    pub(super) fn snapshot(&self) -> BTreeMap<RequestLabels, u64> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    fn note(&self, asked: Asked) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner).entry(asked).or_default() += 1;
+    fn record(&self, labels: RequestLabels) {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner).entry(labels).or_default() += 1;
     }
 }
 
-impl<S> Layer<S> for Requests {
-    type Service = Counted<S>;
+impl<S> Layer<S> for RequestCounts {
+    type Service = CountingService<S>;
 
-    fn layer(&self, inner: S) -> Counted<S> {
-        Counted { inner, requests: self.clone() }
+    fn layer(&self, inner: S) -> CountingService<S> {
+        CountingService { inner, requests: self.clone() }
     }
 }
 
 /// A way to the API server on which requests are counted.
-pub(super) struct Counted<S> {
+pub(super) struct CountingService<S> {
     inner: S,
-    requests: Requests,
+    requests: RequestCounts,
 }
 
-impl<S, B> Service<Request<Body>> for Counted<S>
+impl<S, B> Service<Request<Body>> for CountingService<S>
 where
     S: Service<Request<Body>, Response = Response<B>> + 'static,
     S::Future: Send + 'static,
@@ -74,19 +74,19 @@ where
     }
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
-        let (verb, resource) = what(request.method(), request.uri());
-        let (requests, answer) = (self.requests.clone(), self.inner.call(request));
+        let (verb, resource) = classify(request.method(), request.uri());
+        let (requests, response) = (self.requests.clone(), self.inner.call(request));
         Box::pin(async move {
-            let answer = answer.await;
-            let code = answer.as_ref().ok().map(|answer| answer.status().as_u16());
-            requests.note(Asked { verb, resource, code });
-            answer
+            let response = response.await;
+            let code = response.as_ref().ok().map(|response| response.status().as_u16());
+            requests.record(RequestLabels { verb, resource, code });
+            response
         })
     }
 }
 
 /// The verb and the resource of a request, as Kubernetes' roles name them.
-fn what(method: &Method, uri: &Uri) -> (&'static str, String) {
+fn classify(method: &Method, uri: &Uri) -> (&'static str, String) {
     let mut parts = uri.path().trim_matches('/').split('/');
     // `api/VERSION`, or `apis/GROUP/VERSION`.
     let version = if parts.next() == Some("api") { 1 } else { 2 };
@@ -96,7 +96,7 @@ fn what(method: &Method, uri: &Uri) -> (&'static str, String) {
         all => all,
     };
     let resource = match parts {
-        [resource, _, part, ..] => format!("{resource}/{part}"),
+        [resource, _, subresource, ..] => format!("{resource}/{subresource}"),
         [resource, ..] => (*resource).to_owned(),
         [] => String::new(),
     };
@@ -120,18 +120,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn requests_are_told_as_roles_name_them() {
-        let told = |method: Method, uri: &'static str| {
-            let (verb, resource) = what(&method, &Uri::from_static(uri));
+    fn requests_are_classified_by_rbac_verb_and_resource() {
+        let describe = |method: Method, uri: &'static str| {
+            let (verb, resource) = classify(&method, &Uri::from_static(uri));
             format!("{verb} {resource}")
         };
         let status = "/apis/klamm.io/v1alpha1/namespaces/shop/topics/orders/status?force=true";
-        assert_eq!(told(Method::PATCH, status), "patch topics/status");
-        assert_eq!(told(Method::GET, "/api/v1/pods?&limit=100"), "list pods");
-        assert_eq!(told(Method::GET, "/api/v1/pods?&watch=true&timeoutSeconds=290"), "watch pods");
-        assert_eq!(told(Method::DELETE, "/api/v1/namespaces/shop/pods/demo-0"), "delete pods");
+        assert_eq!(describe(Method::PATCH, status), "patch topics/status");
+        assert_eq!(describe(Method::GET, "/api/v1/pods?&limit=100"), "list pods");
+        assert_eq!(
+            describe(Method::GET, "/api/v1/pods?&watch=true&timeoutSeconds=290"),
+            "watch pods"
+        );
+        assert_eq!(describe(Method::DELETE, "/api/v1/namespaces/shop/pods/demo-0"), "delete pods");
         let events = "/apis/events.k8s.io/v1/namespaces/shop/events";
-        assert_eq!(told(Method::POST, events), "create events");
-        assert_eq!(told(Method::GET, "/api/v1/persistentvolumes/pv-1"), "get persistentvolumes");
+        assert_eq!(describe(Method::POST, events), "create events");
+        assert_eq!(
+            describe(Method::GET, "/api/v1/persistentvolumes/pv-1"),
+            "get persistentvolumes"
+        );
     }
 }

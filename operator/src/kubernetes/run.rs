@@ -11,12 +11,12 @@ use tokio::task::{JoinHandle, spawn_local};
 use world::clock::LocalFuture;
 use world::{Clock, World};
 
-use super::cache::{Cache, Watched};
+use super::cache::{Cache, WatchedKind};
 use super::http;
-use super::lease::{self, Tenure};
-use super::metrics::{Counts, Sources};
-use super::requests::Requests;
-use super::watch::{self, Woken};
+use super::lease::{self, Leadership};
+use super::metrics::{MetricSources, Stats};
+use super::requests::RequestCounts;
+use super::watch::{self, Triggers};
 use super::{Events, Kubernetes, Writer};
 use crate::Reconciler;
 use crate::now::Now;
@@ -46,7 +46,7 @@ pub struct Options {
 pub enum RunError {
     /// There is no way to an API server.
     #[error("cannot connect to a Kubernetes API server: {0}")]
-    NoCluster(String),
+    Connect(String),
     /// The address of probes and metrics cannot be had.
     #[error("cannot listen on {0}: {1}")]
     Listen(std::net::SocketAddr, std::io::Error),
@@ -56,12 +56,12 @@ pub enum RunError {
 pub(super) fn scopes(options: &Options) -> Vec<Option<String>> {
     match options.namespaces.as_slice() {
         [] => vec![None],
-        some => BTreeSet::from_iter(some).into_iter().cloned().map(Some).collect(),
+        namespaces => BTreeSet::from_iter(namespaces).into_iter().cloned().map(Some).collect(),
     }
 }
 
 /// How often a Cluster's task looks whether it leads again.
-const LOOK_FOR_LEASE: Duration = Duration::from_secs(1);
+const LEADER_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Reconciles until `stop` completes.
 ///
@@ -77,81 +77,93 @@ pub fn run(
 
 /// How long the API server, and what it asks in its turn, may take for an answer. A connection on which nothing is heard for
 /// longer is given up.
-const ANSWER_MAX: Duration = Duration::from_secs(30);
+const READ_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The way to the API server for questions, and the one for watches, on which nothing may be heard for long.
-async fn connect(requests: &Requests) -> Result<(Client, Client), RunError> {
-    let no_way = |error: &dyn std::fmt::Display| RunError::NoCluster(error.to_string());
-    let watching = super::kubeconfig::infer().await.map_err(|error| no_way(&error))?;
-    let mut asking = watching.clone();
-    asking.read_timeout = Some(ANSWER_MAX);
-    asking.reset_reader_on_write = true;
-    let client = |config: Config| requests.client(config).map_err(|error| no_way(&error));
-    Ok((client(asking)?, client(watching)?))
+async fn connect(requests: &RequestCounts) -> Result<(Client, Client), RunError> {
+    let connect_error = |error: &dyn std::fmt::Display| RunError::Connect(error.to_string());
+    let watch_config = super::kubeconfig::infer().await.map_err(|error| connect_error(&error))?;
+    let mut request_config = watch_config.clone();
+    request_config.read_timeout = Some(READ_TIMEOUT);
+    request_config.reset_reader_on_write = true;
+    let client = |config: Config| requests.client(config).map_err(|error| connect_error(&error));
+    Ok((client(request_config)?, client(watch_config)?))
 }
 
 async fn run_until(world: World, options: Options, stop: LocalFuture<()>) -> Result<(), RunError> {
-    let requests = Requests::default();
-    let (client, watching) = connect(&requests).await?;
-    let tenure = Tenure::new(world.clone());
-    let holds = tenure.clone();
+    let requests = RequestCounts::default();
+    let (client, watch_client) = connect(&requests).await?;
+    let leadership = Leadership::new(world.clone());
+    let leader = leadership.clone();
     let kubernetes = Rc::new(Kubernetes {
         world: world.clone(),
         cache: RefCell::new(Cache::default()),
-        writer: Writer::new(client.clone(), Rc::new(move || holds.holds())),
+        writer: Writer::new(client.clone(), Rc::new(move || leader.is_leader())),
         events: Events::new(client.clone(), &options.identity),
         admins: RefCell::default(),
         diagnoses: super::diagnosis::Diagnoses::default(),
-        rejected: super::rejected::Rejected::default(),
+        rejected: super::rejected::RejectedObjects::default(),
         pull_secrets: options.pull_secrets.clone(),
         security: super::security::Security::default(),
-        cannot_grow: RefCell::default(),
-        counts: Counts::default(),
+        rejected_expansions: RefCell::default(),
+        stats: Stats::default(),
         image: options.image.clone(),
         namespace: options.namespace.clone(),
-        watched: options.namespaces.clone(),
+        watched_namespaces: options.namespaces.clone(),
         is_openshift: Cell::default(),
     });
-    let woken = Rc::new(Woken::default());
+    let triggers = Rc::new(Triggers::default());
     let mut tasks: Vec<JoinHandle<()>> = Vec::new();
     let namespaces = scopes(&options);
     let mut watches = 0;
     for namespace in &namespaces {
-        for watched in Watched::all() {
-            let (kubernetes, woken) = (kubernetes.clone(), woken.clone());
-            let follow =
-                watch::follow(watching.clone(), watched, namespace.clone(), kubernetes, woken);
-            tasks.push(spawn_local(follow));
+        for watched in WatchedKind::all() {
+            let (kubernetes, triggers) = (kubernetes.clone(), triggers.clone());
+            let task = watch::run_watch(
+                watch_client.clone(),
+                watched,
+                namespace.clone(),
+                kubernetes,
+                triggers,
+            );
+            tasks.push(spawn_local(task));
             watches += 1;
         }
     }
     tasks.push({
-        let (client, options, tenure) = (client.clone(), options.clone(), tenure.clone());
+        let (client, options, leadership) = (client.clone(), options.clone(), leadership.clone());
         spawn_local(async move {
-            lease::keep(client, &options.namespace, &options.lease, &options.identity, &tenure)
-                .await;
+            lease::run_election(
+                client,
+                &options.namespace,
+                &options.lease,
+                &options.identity,
+                &leadership,
+            )
+            .await;
         })
     });
     tasks.push({
-        let (kubernetes, tenure) = (kubernetes.clone(), tenure.clone());
+        let (kubernetes, leadership) = (kubernetes.clone(), leadership.clone());
         spawn_local(async move {
             let clock = &*kubernetes.world.clock;
-            kubernetes.events.send(clock, || tenure.holds()).await;
+            kubernetes.events.run(clock, || leadership.is_leader()).await;
         })
     });
     if let Some(address) = options.http {
         let listener = http::listen(address).await;
         let listener = listener.map_err(|error| RunError::Listen(address, error))?;
-        let (kubernetes, woken, tenure) = (kubernetes.clone(), woken.clone(), tenure.clone());
-        let sources = Sources { kubernetes, woken, tenure, requests, watches };
-        let (window, answering) = http::open(sources, world.clock.clone());
-        tasks.push(spawn_local(http::serve(listener, window)));
-        tasks.push(spawn_local(answering));
+        let (kubernetes, triggers, leadership) =
+            (kubernetes.clone(), triggers.clone(), leadership.clone());
+        let sources = MetricSources { kubernetes, triggers, leadership, requests, watches };
+        let (state, responder) = http::bridge(sources, world.clock.clone());
+        tasks.push(spawn_local(http::serve(listener, state)));
+        tasks.push(spawn_local(responder));
     }
     tracing::info!(namespaces = ?options.namespaces, "operator started");
     let work = async {
         kubernetes.is_openshift.set(is_openshift(&client, &*world.clock).await);
-        conduct(&world, &kubernetes, &woken, &tenure, watches).await;
+        run_dispatcher(&world, &kubernetes, &triggers, &leadership, watches).await;
     };
     tokio::select! {
         biased;
@@ -159,112 +171,113 @@ async fn run_until(world: World, options: Options, stop: LocalFuture<()>) -> Res
         () = work => {}
     }
     tasks.iter().for_each(JoinHandle::abort);
-    lease::give_back(client, &options.namespace, &options.lease, &options.identity, &tenure).await;
+    lease::release(client, &options.namespace, &options.lease, &options.identity, &leadership)
+        .await;
     Ok(())
 }
 
 /// Whether the API server is OpenShift's.
 async fn is_openshift(client: &Client, clock: &dyn Clock) -> bool {
     const GROUP: &str = "security.openshift.io";
-    const PAUSE: Duration = Duration::from_secs(1);
+    const RETRY_BACKOFF: Duration = Duration::from_secs(1);
     loop {
         match client.list_api_groups().await {
-            Ok(found) => return found.groups.iter().any(|group| group.name == GROUP),
+            Ok(response) => return response.groups.iter().any(|group| group.name == GROUP),
             // OpenShift lets everybody ask.
             Err(kube::Error::Api(status)) if status.code == 403 => return false,
             Err(error) => tracing::debug!(%error, "API discovery failed; retrying"),
         }
-        clock.sleep(PAUSE).await;
+        clock.sleep(RETRY_BACKOFF).await;
     }
 }
 
 /// Gives each Cluster a task, and wakes it.
-async fn conduct(
+async fn run_dispatcher(
     world: &World,
     kubernetes: &Rc<Kubernetes>,
-    woken: &Rc<Woken>,
-    tenure: &Tenure,
+    triggers: &Rc<Triggers>,
+    leadership: &Leadership,
     watches: usize,
 ) {
     // Who comes first of two that want the same is seen once all are.
-    while woken.heard() < watches {
-        woken.changed().await;
+    while triggers.initialized() < watches {
+        triggers.changed().await;
     }
-    let mut tasks: BTreeMap<Key, Task> = BTreeMap::new();
+    let mut tasks: BTreeMap<Key, AbortOnDrop> = BTreeMap::new();
     loop {
-        let changed = woken.changed();
+        let changed = triggers.changed();
         let resources = kubernetes.resources();
-        tasks.retain(|key, _| resources.of_cluster(key).next().is_some());
+        tasks.retain(|key, _| resources.in_cluster(key).next().is_some());
         for key in resources.clusters() {
             if !tasks.contains_key(key) {
-                let task = attend(
+                let task = run_worker(
                     world.clone(),
                     kubernetes.clone(),
-                    woken.clone(),
-                    tenure.clone(),
+                    triggers.clone(),
+                    leadership.clone(),
                     key.clone(),
                 );
-                tasks.insert(key.clone(), Task(spawn_local(task)));
+                tasks.insert(key.clone(), AbortOnDrop(spawn_local(task)));
             }
         }
         // Who holds them while they change has all of them copied.
         drop(resources);
         // Of Clusters that are gone nothing is to be looked at.
-        woken.clusters().iter().filter(|key| !tasks.contains_key(*key)).for_each(|key| {
-            woken.take(key);
+        triggers.clusters().iter().filter(|key| !tasks.contains_key(*key)).for_each(|key| {
+            triggers.take(key);
         });
         changed.await;
     }
 }
 
 /// Ends with what it is for.
-struct Task(JoinHandle<()>);
+struct AbortOnDrop(JoinHandle<()>);
 
-impl Drop for Task {
+impl Drop for AbortOnDrop {
     fn drop(&mut self) {
         self.0.abort();
     }
 }
 
 /// Reconciles what belongs to one Cluster, for ever.
-async fn attend(
+async fn run_worker(
     world: World,
     kubernetes: Rc<Kubernetes>,
-    woken: Rc<Woken>,
-    tenure: Tenure,
+    triggers: Rc<Triggers>,
+    leadership: Leadership,
     cluster: Key,
 ) {
     let platform: Rc<dyn Platform> = kubernetes.clone();
     // Of a Cluster whose volumes are not known it would look as if it had none. One that is only named has none.
-    let is_known = || {
-        woken.is_complete(&cluster.namespace) || kubernetes.resources().cluster(&cluster).is_none()
+    let is_synced = || {
+        triggers.is_synced(&cluster.namespace) || kubernetes.resources().cluster(&cluster).is_none()
     };
-    let mut reconciler = Reconciler::of_cluster(platform, cluster.clone());
-    let mut is_first = true;
+    let mut reconciler = Reconciler::for_cluster(platform, cluster.clone());
+    let mut needs_full_pass = true;
     loop {
-        if !tenure.holds() {
+        if !leadership.is_leader() {
             kubernetes.security.reset();
         }
-        if !tenure.holds() || !is_known() {
+        if !leadership.is_leader() || !is_synced() {
             // Whoever leads next begins with a look at everything.
-            is_first = true;
-            world.clock.sleep(LOOK_FOR_LEASE).await;
+            needs_full_pass = true;
+            world.clock.sleep(LEADER_POLL_INTERVAL).await;
             continue;
         }
-        let now = Now::of(&*world.clock);
-        let pass = match (is_first, woken.take(&cluster)) {
+        let now = Now::from_clock(&*world.clock);
+        let pass = match (needs_full_pass, triggers.take(&cluster)) {
             (true, _) | (false, Some(None)) => reconciler.reconcile_all(now).await,
             (false, Some(Some(keys))) => reconciler.reconcile_some(&keys, now).await,
             (false, None) => reconciler.reconcile_due(now).await,
         };
-        is_first = false;
-        kubernetes.counts.passed(&cluster, &pass);
+        needs_full_pass = false;
+        kubernetes.stats.pass_finished(&cluster, &pass);
         if pass.steps > 0 || pass.written > 0 {
             tracing::debug!(resource = %cluster, ?pass, "reconciled");
         }
         tokio::select! {
             biased;
-            () = woken.until_noted(&cluster) => {}
+            () = triggers.wait_for(&cluster) => {}
             () = world.clock.sleep(pass.next) => {}
         }
     }

@@ -7,36 +7,39 @@
 use serde_json::Value;
 
 /// Whether `live` has every field of `wanted`.
-pub(super) fn holds(wanted: &Value, live: &Value) -> bool {
-    at(wanted, live, "")
+pub(super) fn is_subset(desired: &Value, live: &Value) -> bool {
+    matches_field(desired, live, "")
 }
 
-fn at(wanted: &Value, live: &Value, field: &str) -> bool {
-    match (wanted, live) {
-        (Value::Object(wanted), Value::Object(live)) => wanted.iter().all(|(key, value)| {
+fn matches_field(desired: &Value, live: &Value, field: &str) -> bool {
+    match (desired, live) {
+        (Value::Object(desired), Value::Object(live)) => desired.iter().all(|(key, value)| {
             match live.get(key) {
-                Some(live) => at(value, live, key),
+                Some(live) => matches_field(value, live, key),
                 // What is empty is left out.
-                None => is_nothing(value),
+                None => is_empty(value),
             }
         }),
-        (Value::Array(wanted), Value::Array(live)) if wanted.iter().all(is_named) => {
-            let is_it = |wanted: &Value, live: &Value| {
-                wanted["name"] == live["name"] && at(wanted, live, field)
+        (Value::Array(desired), Value::Array(live)) if desired.iter().all(is_named) => {
+            let is_match = |desired: &Value, live: &Value| {
+                desired["name"] == live["name"] && matches_field(desired, live, field)
             };
-            wanted.iter().all(|wanted| live.iter().any(|live| is_it(wanted, live)))
+            desired.iter().all(|desired| live.iter().any(|live| is_match(desired, live)))
         }
-        (Value::Array(wanted), Value::Array(live)) => {
-            wanted.len() == live.len()
-                && wanted.iter().zip(live).all(|(wanted, live)| at(wanted, live, field))
+        (Value::Array(desired), Value::Array(live)) => {
+            desired.len() == live.len()
+                && desired
+                    .iter()
+                    .zip(live)
+                    .all(|(desired, live)| matches_field(desired, live, field))
         }
-        (Value::String(wanted), Value::String(live)) => {
-            wanted == live || same_amount(wanted, live, field)
+        (Value::String(desired), Value::String(live)) => {
+            desired == live || same_quantity(desired, live, field)
         }
-        (Value::Number(wanted), Value::String(live)) => {
-            same_amount(&wanted.to_string(), live, field)
+        (Value::Number(desired), Value::String(live)) => {
+            same_quantity(&desired.to_string(), live, field)
         }
-        (wanted, live) => wanted == live,
+        (desired, live) => desired == live,
     }
 }
 
@@ -44,32 +47,32 @@ fn is_named(item: &Value) -> bool {
     item["name"].is_string()
 }
 
-fn is_nothing(value: &Value) -> bool {
+fn is_empty(value: &Value) -> bool {
     match value {
         Value::Null => true,
         Value::Bool(it) => !it,
-        Value::Object(it) => it.values().all(is_nothing),
+        Value::Object(it) => it.values().all(is_empty),
         Value::Array(it) => it.is_empty(),
         Value::Number(_) | Value::String(_) => false,
     }
 }
 
 /// `1024Mi` is written as `1Gi`, `0.5` of a core as `500m`.
-fn same_amount(one: &str, other: &str, field: &str) -> bool {
-    let is_amount =
+fn same_quantity(left: &str, right: &str, field: &str) -> bool {
+    let is_quantity =
         matches!(field, "cpu" | "memory" | "storage" | "ephemeral-storage" | "sizeLimit");
-    is_amount && millis(one).is_some_and(|one| millis(other) == Some(one))
+    is_quantity && milli_value(left).is_some_and(|left| milli_value(right) == Some(left))
 }
 
 /// An amount in thousandths of its unit.
-pub(super) fn millis(text: &str) -> Option<i128> {
+pub(super) fn milli_value(text: &str) -> Option<i128> {
     if let Some(number) = text.strip_suffix('m') {
         return number.parse().ok();
     }
     if text.contains(['.', 'e', 'E']) && text.bytes().all(|b| b.is_ascii_digit() || b == b'.') {
-        let (whole, part) = text.split_once('.')?;
-        let part = format!("{part:0<3}");
-        return Some(whole.parse::<i128>().ok()? * 1000 + part.get(..3)?.parse::<i128>().ok()?);
+        let (whole, fraction) = text.split_once('.')?;
+        let fraction = format!("{fraction:0<3}");
+        return Some(whole.parse::<i128>().ok()? * 1000 + fraction.get(..3)?.parse::<i128>().ok()?);
     }
     let bytes = crds::Quantity(text.to_owned()).bytes().ok()?;
     Some(i128::from(bytes) * 1000)
@@ -79,40 +82,41 @@ pub(super) fn millis(text: &str) -> Option<i128> {
 mod tests {
     use serde_json::{Value, json};
 
-    use super::holds;
+    use super::is_subset;
 
     #[test]
-    fn what_the_api_server_adds_is_no_difference() {
-        let wanted = json!({ "spec": { "replicas": 3, "template": { "labels": {} } } });
+    fn fields_added_by_the_api_server_are_ignored() {
+        let desired = json!({ "spec": { "replicas": 3, "template": { "labels": {} } } });
         let live = json!({ "spec": { "replicas": 3, "revision": 1 }, "status": {} });
-        assert!(holds(&wanted, &live));
-        assert!(!holds(&wanted, &json!({ "spec": { "replicas": 2 } })));
-        assert!(!holds(&wanted, &json!({ "spec": {} })));
+        assert!(is_subset(&desired, &live));
+        assert!(!is_subset(&desired, &json!({ "spec": { "replicas": 2 } })));
+        assert!(!is_subset(&desired, &json!({ "spec": {} })));
     }
 
     #[test]
-    fn a_list_is_the_same_or_it_is_not() {
-        let wanted = json!({ "ports": [{ "port": 9092 }] });
-        assert!(holds(&wanted, &json!({ "ports": [{ "port": 9092, "protocol": "TCP" }] })));
-        assert!(!holds(&wanted, &json!({ "ports": [{ "port": 9092 }, { "port": 1 }] })));
+    fn unnamed_lists_must_have_the_same_items() {
+        let desired = json!({ "ports": [{ "port": 9092 }] });
+        assert!(is_subset(&desired, &json!({ "ports": [{ "port": 9092, "protocol": "TCP" }] })));
+        assert!(!is_subset(&desired, &json!({ "ports": [{ "port": 9092 }, { "port": 1 }] })));
     }
 
     #[test]
-    fn others_may_have_items_beside_ours() {
+    fn named_lists_may_have_additional_items() {
         let item = |name: &str, value: i32| json!({ "name": name, "value": value });
-        let wanted = json!({ "env": [item("A", 1), item("B", 2)] });
+        let desired = json!({ "env": [item("A", 1), item("B", 2)] });
         let live = |items: &[Value]| json!({ "env": items });
-        assert!(holds(&wanted, &live(&[item("X", 9), item("B", 2), item("A", 1)])));
-        assert!(!holds(&wanted, &live(&[item("A", 1), item("B", 3)])));
-        assert!(!holds(&wanted, &live(&[item("A", 1), item("X", 2)])));
+        assert!(is_subset(&desired, &live(&[item("X", 9), item("B", 2), item("A", 1)])));
+        assert!(!is_subset(&desired, &live(&[item("A", 1), item("B", 3)])));
+        assert!(!is_subset(&desired, &live(&[item("A", 1), item("X", 2)])));
     }
 
     #[test]
-    fn amounts_are_compared_as_amounts() {
-        for (one, other) in [("1024Mi", "1Gi"), ("0.5", "500m"), ("2", "2000m"), ("1.5", "1500m")] {
-            let of = |cpu: &str| json!({ "requests": { "cpu": cpu } });
-            assert!(holds(&of(one), &of(other)), "{one} {other}");
+    fn quantities_are_compared_by_value() {
+        for (left, right) in [("1024Mi", "1Gi"), ("0.5", "500m"), ("2", "2000m"), ("1.5", "1500m")]
+        {
+            let with_cpu = |cpu: &str| json!({ "requests": { "cpu": cpu } });
+            assert!(is_subset(&with_cpu(left), &with_cpu(right)), "{left} {right}");
         }
-        assert!(!holds(&json!({ "name": "1024Mi" }), &json!({ "name": "1Gi" })));
+        assert!(!is_subset(&json!({ "name": "1024Mi" }), &json!({ "name": "1Gi" })));
     }
 }

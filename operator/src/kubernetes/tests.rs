@@ -8,12 +8,12 @@ use serde_json::{Value, json};
 use world::World;
 use world::real::RealOptions;
 
-use super::cache::Watched;
+use super::cache::WatchedKind;
 use super::events::Events;
 use super::fake::ApiServer;
-use super::release::release_all;
 use super::run::Options;
-use super::{Cache, Counts, FINALIZER, Kubernetes, Writer};
+use super::uninstall::remove_all_finalizers;
+use super::{Cache, FINALIZER, Kubernetes, Stats, Writer};
 use crate::Reconciler;
 use crate::now::Now;
 use crate::platform::Platform;
@@ -26,79 +26,79 @@ mod volumes;
 mod writes;
 
 /// An operator of one Cluster `demo` in the namespace `shop`.
-struct Bench {
+struct Fixture {
     server: ApiServer,
     kubernetes: Rc<Kubernetes>,
     reconciler: Reconciler,
-    leads: Rc<Cell<bool>>,
+    is_leader: Rc<Cell<bool>>,
     now: Now,
 }
 
-impl Bench {
+impl Fixture {
     fn new(image: &str, server: ApiServer) -> Self {
         Self::with_pull_secrets(image, server, Vec::new())
     }
 
     fn with_pull_secrets(image: &str, server: ApiServer, pull_secrets: Vec<String>) -> Self {
-        let leads = Rc::new(Cell::new(true));
-        let may_write = leads.clone();
+        let is_leader = Rc::new(Cell::new(true));
+        let leader_flag = is_leader.clone();
         let kubernetes = Rc::new(Kubernetes {
             world: World::real(RealOptions::default()),
             cache: RefCell::new(Cache::default()),
-            writer: Writer::new(server.client(), Rc::new(move || may_write.get())),
+            writer: Writer::new(server.client(), Rc::new(move || leader_flag.get())),
             events: Events::new(server.client(), "operator-0"),
             admins: RefCell::default(),
             diagnoses: super::diagnosis::Diagnoses::default(),
-            rejected: super::rejected::Rejected::default(),
+            rejected: super::rejected::RejectedObjects::default(),
             pull_secrets,
             security: super::security::Security::default(),
-            cannot_grow: RefCell::default(),
-            counts: Counts::default(),
+            rejected_expansions: RefCell::default(),
+            stats: Stats::default(),
             image: image.to_owned(),
             namespace: "klamm-system".to_owned(),
-            watched: Vec::new(),
+            watched_namespaces: Vec::new(),
             is_openshift: Cell::default(),
         });
         let key =
             Key { kind: Kind::Cluster, namespace: "shop".to_owned(), name: "demo".to_owned() };
         let platform: Rc<dyn Platform> = kubernetes.clone();
-        let reconciler = Reconciler::of_cluster(platform, key);
+        let reconciler = Reconciler::for_cluster(platform, key);
         let now = Now { wall_ms: 1_000_000_000_000, tick: std::time::Duration::ZERO };
-        Self { server, kubernetes, reconciler, leads, now }
+        Self { server, kubernetes, reconciler, is_leader, now }
     }
 
     /// Declares the Cluster.
     fn declare(&self, spec: &Value) {
-        self.server.put(Watched::Resource(Kind::Cluster), resource("Cluster", "demo", spec));
+        self.server.put(WatchedKind::Resource(Kind::Cluster), resource("Cluster", "demo", spec));
     }
 
     /// The Cluster as it is declared.
     fn cluster(&self) -> Cluster {
         let cluster = self
             .server
-            .object(Watched::Resource(Kind::Cluster), "demo")
+            .object(WatchedKind::Resource(Kind::Cluster), "demo")
             .expect("the Cluster is there");
         serde_json::from_value(cluster).expect("it reads")
     }
 
     /// Has the watches show what there is.
-    fn show(&self) {
-        self.server.show(&mut self.kubernetes.cache.borrow_mut());
+    fn sync_cache(&self) {
+        self.server.sync_cache(&mut self.kubernetes.cache.borrow_mut());
     }
 
     /// One look at everything, after the watches have shown what there is.
-    async fn pass(&mut self) {
-        self.show();
+    async fn reconcile(&mut self) {
+        self.sync_cache();
         self.now.tick += std::time::Duration::from_secs(10);
         self.reconciler.reconcile_all(self.now).await;
-        self.show();
+        self.sync_cache();
     }
 
     /// Looks until nothing is written any more.
     async fn settle(&mut self) {
         for _ in 0..5 {
             let before = self.server.writes().len();
-            self.pass().await;
+            self.reconcile().await;
             if self.server.writes().len() == before {
                 return;
             }
@@ -110,15 +110,15 @@ impl Bench {
     fn condition(&self, type_: &str) -> String {
         let cluster = self
             .server
-            .object(Watched::Resource(Kind::Cluster), "demo")
+            .object(WatchedKind::Resource(Kind::Cluster), "demo")
             .expect("the Cluster is there");
         let conditions = cluster["status"]["conditions"].as_array().cloned().unwrap_or_default();
-        let found = conditions.iter().find(|it| it["type"] == type_);
+        let actual = conditions.iter().find(|it| it["type"] == type_);
         let text = |it: &Value, key: &str| it[key].as_str().unwrap_or_default().to_owned();
         let line = |it: &Value| {
             format!("{} {} {}", text(it, "status"), text(it, "reason"), text(it, "message"))
         };
-        found.map(line).unwrap_or_default()
+        actual.map(line).unwrap_or_default()
     }
 }
 
@@ -130,14 +130,14 @@ fn resource(kind: &str, name: &str, spec: &Value) -> Value {
     })
 }
 
-fn three() -> Value {
+fn three_brokers() -> Value {
     json!({ "replicas": 3, "storage": { "size": "1Gi" } })
 }
 
-fn with(more: Value) -> Value {
-    let mut spec = three();
-    if let (Some(spec), Value::Object(more)) = (spec.as_object_mut(), more) {
-        spec.extend(more);
+fn spec_with(overrides: Value) -> Value {
+    let mut spec = three_brokers();
+    if let (Some(spec), Value::Object(overrides)) = (spec.as_object_mut(), overrides) {
+        spec.extend(overrides);
     }
     spec
 }
@@ -155,181 +155,189 @@ fn service(name: &str, owner: Option<&str>, labels: &Value) -> Value {
     })
 }
 
-fn ours() -> Value {
+fn managed_labels() -> Value {
     json!({ "app.kubernetes.io/managed-by": "klamm", "klamm.io/cluster": "demo" })
 }
 
-fn run(test: impl AsyncFnOnce(Bench)) {
+fn run(test: impl AsyncFnOnce(Fixture)) {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.expect("a runtime");
     let local = tokio::task::LocalSet::new();
-    local.block_on(&runtime, async { test(Bench::new("klamm:1", ApiServer::default())).await });
+    local.block_on(&runtime, async { test(Fixture::new("klamm:1", ApiServer::default())).await });
 }
 
 #[test]
-fn a_cluster_is_made_once_and_then_left_alone() {
-    run(async |mut bench| {
-        bench.declare(&three());
-        bench.settle().await;
+fn each_object_of_a_new_cluster_is_written_once() {
+    run(async |mut fixture| {
+        fixture.declare(&three_brokers());
+        fixture.settle().await;
         for (watched, name) in [
-            (Watched::StatefulSet, "demo"),
-            (Watched::Service, "demo-brokers"),
-            (Watched::Service, "demo-bootstrap"),
-            (Watched::ConfigMap, "demo-brokers"),
-            (Watched::ConfigMap, "demo-connection"),
-            (Watched::Budget, "demo"),
-            (Watched::Policy, "demo"),
+            (WatchedKind::StatefulSet, "demo"),
+            (WatchedKind::Service, "demo-brokers"),
+            (WatchedKind::Service, "demo-bootstrap"),
+            (WatchedKind::ConfigMap, "demo-brokers"),
+            (WatchedKind::ConfigMap, "demo-connection"),
+            (WatchedKind::DisruptionBudget, "demo"),
+            (WatchedKind::NetworkPolicy, "demo"),
         ] {
-            assert!(bench.server.object(watched, name).is_some(), "{name}");
+            assert!(fixture.server.object(watched, name).is_some(), "{name}");
         }
-        let mut writes = bench.server.writes();
+        let mut writes = fixture.server.writes();
         // What is said of it changes as it comes up.
         writes.retain(|it| !it.ends_with("/status"));
-        let mut once = writes.clone();
-        once.sort();
-        once.dedup();
-        assert_eq!(writes.len(), once.len(), "something was written twice: {writes:#?}");
+        let mut unique = writes.clone();
+        unique.sort();
+        unique.dedup();
+        assert_eq!(writes.len(), unique.len(), "something was written twice: {writes:#?}");
     });
 }
 
 #[test]
-fn what_is_declared_no_more_goes() {
-    run(async |mut bench| {
-        let selector = |bench: &Bench| {
-            let set = bench.server.object(Watched::StatefulSet, "demo").expect("it is there");
+fn fields_and_objects_removed_from_the_spec_are_deleted() {
+    run(async |mut fixture| {
+        let selector = |fixture: &Fixture| {
+            let set = fixture.server.object(WatchedKind::StatefulSet, "demo").expect("it is there");
             set["spec"]["template"]["spec"]["nodeSelector"].clone()
         };
-        bench.declare(&with(json!({ "template": { "nodeSelector": { "disk": "fast" } } })));
-        bench.settle().await;
-        assert_eq!(selector(&bench), json!({ "disk": "fast" }));
-        bench.declare(&with(json!({ "disruption": { "pdb": false } })));
-        bench.settle().await;
-        assert_eq!(selector(&bench), Value::Null, "a field");
-        assert_eq!(bench.server.object(Watched::Budget, "demo"), None, "an object");
+        fixture.declare(&spec_with(json!({ "template": { "nodeSelector": { "disk": "fast" } } })));
+        fixture.settle().await;
+        assert_eq!(selector(&fixture), json!({ "disk": "fast" }));
+        fixture.declare(&spec_with(json!({ "disruption": { "pdb": false } })));
+        fixture.settle().await;
+        assert_eq!(selector(&fixture), Value::Null, "a field");
+        assert_eq!(fixture.server.object(WatchedKind::DisruptionBudget, "demo"), None, "an object");
     });
 }
 
 #[test]
-fn what_somebody_else_changed_is_put_right() {
-    run(async |mut bench| {
-        bench.declare(&three());
-        bench.settle().await;
+fn manual_changes_are_reverted() {
+    run(async |mut fixture| {
+        fixture.declare(&three_brokers());
+        fixture.settle().await;
         let mut changed =
-            bench.server.take(Watched::Service, "demo-bootstrap").expect("it is there");
+            fixture.server.remove(WatchedKind::Service, "demo-bootstrap").expect("it is there");
         let port = changed["spec"]["ports"][0]["port"].take();
         changed["spec"]["ports"][0]["port"] = json!(80);
-        bench.server.put(Watched::Service, changed);
-        bench.settle().await;
-        let right = bench.server.object(Watched::Service, "demo-bootstrap").expect("it is there");
-        assert_eq!(right["spec"]["ports"][0]["port"], port);
+        fixture.server.put(WatchedKind::Service, changed);
+        fixture.settle().await;
+        let restored =
+            fixture.server.object(WatchedKind::Service, "demo-bootstrap").expect("it is there");
+        assert_eq!(restored["spec"]["ports"][0]["port"], port);
     });
 }
 
 #[test]
-fn what_is_not_ours_is_not_touched() {
-    run(async |mut bench| {
-        let theirs = service("demo-bootstrap", None, &json!({ "team": "web" }));
-        bench.server.put(Watched::Service, theirs);
-        bench.declare(&three());
-        bench.settle().await;
-        let found = bench.server.object(Watched::Service, "demo-bootstrap").expect("it is there");
-        assert_eq!(found["spec"]["ports"], json!([{ "port": 80 }]));
-        let ready = bench.condition("Ready");
+fn foreign_object_is_not_modified() {
+    run(async |mut fixture| {
+        let foreign = service("demo-bootstrap", None, &json!({ "team": "web" }));
+        fixture.server.put(WatchedKind::Service, foreign);
+        fixture.declare(&three_brokers());
+        fixture.settle().await;
+        let actual =
+            fixture.server.object(WatchedKind::Service, "demo-bootstrap").expect("it is there");
+        assert_eq!(actual["spec"]["ports"], json!([{ "port": 80 }]));
+        let ready = fixture.condition("Ready");
         assert!(
             ready.starts_with("False InvalidSpec Service demo-bootstrap already exists"),
             "{ready}"
         );
         // Its owner takes it away.
-        bench.server.take(Watched::Service, "demo-bootstrap");
-        bench.settle().await;
-        assert!(bench.server.object(Watched::StatefulSet, "demo").is_some());
+        fixture.server.remove(WatchedKind::Service, "demo-bootstrap");
+        fixture.settle().await;
+        assert!(fixture.server.object(WatchedKind::StatefulSet, "demo").is_some());
     });
 }
 
 #[test]
-fn what_was_an_earlier_clusters_is_awaited_and_what_is_nobodys_is_adopted() {
-    run(async |mut bench| {
-        bench.server.put(Watched::Service, service("demo-brokers", Some("demo-0"), &ours()));
-        bench.declare(&three());
-        bench.settle().await;
-        let ready = bench.condition("Ready");
+fn object_of_an_earlier_cluster_blocks_and_an_orphan_is_adopted() {
+    run(async |mut fixture| {
+        fixture
+            .server
+            .put(WatchedKind::Service, service("demo-brokers", Some("demo-0"), &managed_labels()));
+        fixture.declare(&three_brokers());
+        fixture.settle().await;
+        let ready = fixture.condition("Ready");
         assert!(ready.contains("belongs to an earlier Cluster of this name"), "{ready}");
-        bench.server.put(Watched::Service, service("demo-brokers", None, &ours()));
-        bench.settle().await;
-        let found = bench.server.object(Watched::Service, "demo-brokers").expect("it is there");
-        assert_eq!(found["metadata"]["ownerReferences"][0]["uid"], "demo-1");
+        fixture.server.put(WatchedKind::Service, service("demo-brokers", None, &managed_labels()));
+        fixture.settle().await;
+        let actual =
+            fixture.server.object(WatchedKind::Service, "demo-brokers").expect("it is there");
+        assert_eq!(actual["metadata"]["ownerReferences"][0]["uid"], "demo-1");
     });
 }
 
 /// It would begin as if it had been there before, and wait for disks that nobody has.
 #[test]
-fn what_was_found_out_of_a_cluster_is_not_said_of_the_next_one_of_its_name() {
-    run(async |mut bench| {
-        bench.declare(&three());
-        bench.settle().await;
-        let before = bench.cluster();
+fn status_is_not_written_to_a_recreated_cluster() {
+    run(async |mut fixture| {
+        fixture.declare(&three_brokers());
+        fixture.settle().await;
+        let before = fixture.cluster();
         let key = crds::resource::key(Kind::Cluster, &before.metadata);
-        assert_eq!(bench.kubernetes.stays(&key).await, Ok(true));
-        bench.server.take(Watched::Resource(Kind::Cluster), "demo");
-        assert_eq!(bench.kubernetes.stays(&key).await, Ok(false));
-        let mut next = resource("Cluster", "demo", &three());
+        assert_eq!(fixture.kubernetes.cluster_exists(&key).await, Ok(true));
+        fixture.server.remove(WatchedKind::Resource(Kind::Cluster), "demo");
+        assert_eq!(fixture.kubernetes.cluster_exists(&key).await, Ok(false));
+        let mut next = resource("Cluster", "demo", &three_brokers());
         next["metadata"]["uid"] = json!("demo-2");
-        bench.server.put(Watched::Resource(Kind::Cluster), next);
-        bench.show();
+        fixture.server.put(WatchedKind::Resource(Kind::Cluster), next);
+        fixture.sync_cache();
         let before = Resource::Cluster(Box::new(before));
-        assert!(bench.kubernetes.write_status(&before).await.is_err());
-        assert_eq!(bench.cluster().status, None);
+        assert!(fixture.kubernetes.write_status(&before).await.is_err());
+        assert_eq!(fixture.cluster().status, None);
     });
 }
 
 #[test]
-fn a_missing_right_is_told_by_its_name() {
-    run(async |mut bench| {
-        bench.server.forbid(&["services"]);
-        bench.declare(&three());
-        bench.settle().await;
-        let ready = bench.condition("Ready");
+fn missing_permission_is_reported_with_the_object() {
+    run(async |mut fixture| {
+        fixture.server.forbid(&["services"]);
+        fixture.declare(&three_brokers());
+        fixture.settle().await;
+        let ready = fixture.condition("Ready");
         assert!(ready.starts_with("False Forbidden Service demo-brokers"), "{ready}");
-        bench.server.forbid(&[]);
-        bench.settle().await;
-        assert!(!bench.condition("Ready").contains("Forbidden"));
+        fixture.server.forbid(&[]);
+        fixture.settle().await;
+        assert!(!fixture.condition("Ready").contains("Forbidden"));
     });
 }
 
 #[test]
-fn an_operator_that_does_not_lead_writes_nothing() {
-    run(async |mut bench| {
-        bench.leads.set(false);
-        bench.declare(&three());
-        bench.pass().await;
-        assert_eq!(bench.server.writes(), [""; 0]);
+fn standby_replica_writes_nothing() {
+    run(async |mut fixture| {
+        fixture.is_leader.set(false);
+        fixture.declare(&three_brokers());
+        fixture.reconcile().await;
+        assert_eq!(fixture.server.writes(), [""; 0]);
     });
 }
 
 #[test]
-fn brokers_keep_their_image_until_somebody_says_otherwise() {
-    run(async |mut bench| {
-        bench.declare(&three());
-        bench.settle().await;
-        let mut newer = Bench::new("klamm:2", bench.server.clone());
-        let image = |bench: &Bench| {
-            let set = bench.server.object(Watched::StatefulSet, "demo").expect("it is there");
+fn brokers_keep_their_image_until_the_spec_changes() {
+    run(async |mut fixture| {
+        fixture.declare(&three_brokers());
+        fixture.settle().await;
+        let mut newer = Fixture::new("klamm:2", fixture.server.clone());
+        let image = |fixture: &Fixture| {
+            let set = fixture.server.object(WatchedKind::StatefulSet, "demo").expect("it is there");
             set["spec"]["template"]["spec"]["containers"][0]["image"].clone()
         };
         newer.settle().await;
         assert_eq!(image(&newer), "klamm:1");
-        let told = newer.condition("UpgradeAvailable");
-        assert!(told.starts_with("True NewerImage") && told.contains("klamm:2"), "{told}");
-        newer.declare(&with(json!({ "image": "klamm:2" })));
+        let condition = newer.condition("UpgradeAvailable");
+        assert!(
+            condition.starts_with("True NewerImage") && condition.contains("klamm:2"),
+            "{condition}"
+        );
+        newer.declare(&spec_with(json!({ "image": "klamm:2" })));
         newer.settle().await;
         assert_eq!(image(&newer), "klamm:2");
         assert_eq!(newer.condition("UpgradeAvailable"), "");
         // Who has said so once is told of the next as well.
-        let mut newest = Bench::new("klamm:3", newer.server.clone());
+        let mut newest = Fixture::new("klamm:3", newer.server.clone());
         newest.settle().await;
         assert_eq!(image(&newest), "klamm:2");
-        let told = newest.condition("UpgradeAvailable");
-        assert!(told.contains("klamm:3"), "{told}");
+        let condition = newest.condition("UpgradeAvailable");
+        assert!(condition.contains("klamm:3"), "{condition}");
     });
 }
 
@@ -341,100 +349,107 @@ fn pools(pools: &[(&str, i32)]) -> Value {
 }
 
 #[test]
-fn a_pool_that_is_declared_no_more_keeps_its_nodes_until_they_have_left() {
-    run(async |mut bench| {
-        let replicas = |bench: &Bench, set: &str| {
-            Some(bench.server.object(Watched::StatefulSet, set)?["spec"]["replicas"].clone())
+fn removed_pool_keeps_its_nodes_until_they_are_drained() {
+    run(async |mut fixture| {
+        let replicas = |fixture: &Fixture, set: &str| {
+            Some(fixture.server.object(WatchedKind::StatefulSet, set)?["spec"]["replicas"].clone())
         };
-        bench.declare(&pools(&[("old", 0), ("new", 200)]));
-        bench.settle().await;
-        bench.declare(&pools(&[("new", 200)]));
-        bench.settle().await;
-        assert_eq!(replicas(&bench, "demo-old"), Some(json!(2)));
+        fixture.declare(&pools(&[("old", 0), ("new", 200)]));
+        fixture.settle().await;
+        fixture.declare(&pools(&[("new", 200)]));
+        fixture.settle().await;
+        assert_eq!(replicas(&fixture, "demo-old"), Some(json!(2)));
         // Their ids are nobody else's meanwhile, nor is their name.
-        bench.declare(&pools(&[("new", 200), ("third", 50), ("old", 300)]));
-        bench.settle().await;
-        assert_eq!(replicas(&bench, "demo-third"), None);
-        assert_eq!(replicas(&bench, "demo-old"), Some(json!(2)));
-        let files = bench.server.object(Watched::ConfigMap, "demo-brokers").expect("it is there");
+        fixture.declare(&pools(&[("new", 200), ("third", 50), ("old", 300)]));
+        fixture.settle().await;
+        assert_eq!(replicas(&fixture, "demo-third"), None);
+        assert_eq!(replicas(&fixture, "demo-old"), Some(json!(2)));
+        let files =
+            fixture.server.object(WatchedKind::ConfigMap, "demo-brokers").expect("it is there");
         let files: Vec<&String> = files["data"].as_object().expect("files").keys().collect();
-        let of = |pool: &str| files.iter().filter(|it| it.contains(pool)).count();
-        assert_eq!((of("demo-old"), of("demo-new"), of("demo-third")), (2, 2, 0), "{files:?}");
+        let count = |pool: &str| files.iter().filter(|it| it.contains(pool)).count();
+        assert_eq!(
+            (count("demo-old"), count("demo-new"), count("demo-third")),
+            (2, 2, 0),
+            "{files:?}"
+        );
         // They have left.
-        let mut set = bench.server.take(Watched::StatefulSet, "demo-old").expect("it is there");
+        let mut set =
+            fixture.server.remove(WatchedKind::StatefulSet, "demo-old").expect("it is there");
         set["spec"]["replicas"] = json!(0);
-        bench.server.put(Watched::StatefulSet, set);
-        bench.declare(&pools(&[("new", 200), ("third", 50)]));
-        bench.settle().await;
-        assert_eq!(replicas(&bench, "demo-old"), None);
-        assert_eq!(replicas(&bench, "demo-third"), Some(json!(2)));
+        fixture.server.put(WatchedKind::StatefulSet, set);
+        fixture.declare(&pools(&[("new", 200), ("third", 50)]));
+        fixture.settle().await;
+        assert_eq!(replicas(&fixture, "demo-old"), None);
+        assert_eq!(replicas(&fixture, "demo-third"), Some(json!(2)));
     });
 }
 
 /// The API server lets nobody change them. Who takes the pool out and puts it back is not stopped by that.
 #[test]
-fn a_pool_that_comes_back_with_other_roles_waits_until_its_nodes_have_left() {
-    run(async |mut bench| {
+fn pool_added_back_with_other_roles_waits_for_its_old_nodes() {
+    run(async |mut fixture| {
         let mut declared = pools(&[("old", 0), ("new", 200)]);
-        bench.declare(&declared);
-        bench.settle().await;
+        fixture.declare(&declared);
+        fixture.settle().await;
         declared["nodePools"][0]["roles"] = json!("Broker");
-        bench.declare(&declared);
-        bench.settle().await;
-        let set = bench.server.object(Watched::StatefulSet, "demo-old").expect("it is there");
-        let made_for = set["metadata"]["annotations"]["klamm.io/pool"].to_string();
-        assert!(made_for.contains("Combined"), "{made_for}");
+        fixture.declare(&declared);
+        fixture.settle().await;
+        let set = fixture.server.object(WatchedKind::StatefulSet, "demo-old").expect("it is there");
+        let recorded_pool = set["metadata"]["annotations"]["klamm.io/pool"].to_string();
+        assert!(recorded_pool.contains("Combined"), "{recorded_pool}");
     });
 }
 
 #[test]
-fn a_pool_is_not_replaced_by_one_of_its_own_ids() {
-    run(async |mut bench| {
-        bench.declare(&pools(&[("old", 0)]));
-        bench.settle().await;
-        bench.declare(&pools(&[("new", 0)]));
-        bench.settle().await;
-        let set = bench.server.object(Watched::StatefulSet, "demo-old").expect("it is there");
+fn only_pool_cannot_be_replaced_by_one_with_the_same_ids() {
+    run(async |mut fixture| {
+        fixture.declare(&pools(&[("old", 0)]));
+        fixture.settle().await;
+        fixture.declare(&pools(&[("new", 0)]));
+        fixture.settle().await;
+        let set = fixture.server.object(WatchedKind::StatefulSet, "demo-old").expect("it is there");
         assert_eq!(set["spec"]["replicas"], 2);
-        assert_eq!(bench.server.object(Watched::StatefulSet, "demo-new"), None);
-        assert_eq!(bench.server.object(Watched::StatefulSet, "demo"), None);
-        let ready = bench.condition("Ready");
+        assert_eq!(fixture.server.object(WatchedKind::StatefulSet, "demo-new"), None);
+        assert_eq!(fixture.server.object(WatchedKind::StatefulSet, "demo"), None);
+        let ready = fixture.condition("Ready");
         assert!(ready.starts_with("False InvalidSpec the pool new is waiting"), "{ready}");
     });
 }
 
 /// As one that an operator before has put to sleep: its volumes may hold the quorum.
 #[test]
-fn a_set_that_does_not_say_what_it_was_made_for_stays() {
-    run(async |mut bench| {
-        bench.declare(&pools(&[("old", 0), ("new", 200)]));
-        bench.settle().await;
-        let mut set = bench.server.take(Watched::StatefulSet, "demo-old").expect("it is there");
+fn stateful_set_without_a_pool_annotation_is_kept() {
+    run(async |mut fixture| {
+        fixture.declare(&pools(&[("old", 0), ("new", 200)]));
+        fixture.settle().await;
+        let mut set =
+            fixture.server.remove(WatchedKind::StatefulSet, "demo-old").expect("it is there");
         set["spec"]["replicas"] = json!(0);
         set["metadata"]["annotations"] = json!({});
-        bench.server.put(Watched::StatefulSet, set);
-        bench.declare(&pools(&[("new", 200)]));
-        bench.settle().await;
-        assert!(bench.server.object(Watched::StatefulSet, "demo-old").is_some());
+        fixture.server.put(WatchedKind::StatefulSet, set);
+        fixture.declare(&pools(&[("new", 200)]));
+        fixture.settle().await;
+        assert!(fixture.server.object(WatchedKind::StatefulSet, "demo-old").is_some());
     });
 }
 
 #[test]
-fn nodes_that_sleep_are_none_that_left() {
-    run(async |mut bench| {
-        let replicas = |bench: &Bench| {
-            let set = bench.server.object(Watched::StatefulSet, "demo").expect("it is there");
+fn hibernated_nodes_do_not_count_as_removed() {
+    run(async |mut fixture| {
+        let replicas = |fixture: &Fixture| {
+            let set = fixture.server.object(WatchedKind::StatefulSet, "demo").expect("it is there");
             set["spec"]["replicas"].clone()
         };
-        bench.declare(&three());
-        bench.settle().await;
-        bench.declare(&with(json!({ "hibernated": true })));
-        bench.settle().await;
-        assert_eq!(replicas(&bench), json!(0));
+        fixture.declare(&three_brokers());
+        fixture.settle().await;
+        fixture.declare(&spec_with(json!({ "hibernated": true })));
+        fixture.settle().await;
+        assert_eq!(replicas(&fixture), json!(0));
         // Who wakes it with fewer gets those that there were: what they hold has to move first.
-        bench.declare(&with(json!({ "replicas": 1 })));
-        bench.settle().await;
-        assert_eq!(replicas(&bench), json!(3));
+        fixture.declare(&spec_with(json!({ "replicas": 1 })));
+        fixture.settle().await;
+        assert_eq!(replicas(&fixture), json!(3));
     });
 }
 
@@ -443,36 +458,38 @@ fn topic(name: &str, policy: &str) -> Value {
 }
 
 #[test]
-fn a_topic_is_held_as_long_as_its_policy_asks_for_something() {
-    run(async |mut bench| {
-        let finalizers = |bench: &Bench, name: &str| {
-            let topic =
-                bench.server.object(Watched::Resource(Kind::Topic), name).expect("it is there");
+fn topic_has_a_finalizer_only_while_its_deletion_needs_cleanup() {
+    run(async |mut fixture| {
+        let finalizers = |fixture: &Fixture, name: &str| {
+            let topic = fixture
+                .server
+                .object(WatchedKind::Resource(Kind::Topic), name)
+                .expect("it is there");
             topic["metadata"]["finalizers"].clone()
         };
-        bench.server.put(Watched::Resource(Kind::Topic), topic("goes", "Delete"));
-        bench.server.put(Watched::Resource(Kind::Topic), topic("stays", "Retain"));
-        bench.settle().await;
-        assert_eq!(finalizers(&bench, "goes"), json!([FINALIZER]));
-        assert_eq!(finalizers(&bench, "stays"), Value::Null);
+        fixture.server.put(WatchedKind::Resource(Kind::Topic), topic("goes", "Delete"));
+        fixture.server.put(WatchedKind::Resource(Kind::Topic), topic("stays", "Retain"));
+        fixture.settle().await;
+        assert_eq!(finalizers(&fixture, "goes"), json!([FINALIZER]));
+        assert_eq!(finalizers(&fixture, "stays"), Value::Null);
         // Its Cluster is not there: nothing is to be deleted, and nothing to be waited for.
-        let mut going =
-            bench.server.take(Watched::Resource(Kind::Topic), "goes").expect("it is there");
-        going["metadata"]["deletionTimestamp"] = json!("2026-01-01T00:00:00Z");
-        bench.server.put(Watched::Resource(Kind::Topic), going);
-        bench.settle().await;
-        assert_eq!(finalizers(&bench, "goes"), json!([]));
+        let mut deleting =
+            fixture.server.remove(WatchedKind::Resource(Kind::Topic), "goes").expect("it is there");
+        deleting["metadata"]["deletionTimestamp"] = json!("2026-01-01T00:00:00Z");
+        fixture.server.put(WatchedKind::Resource(Kind::Topic), deleting);
+        fixture.settle().await;
+        assert_eq!(finalizers(&fixture, "goes"), json!([]));
     });
 }
 
 #[test]
-fn whatever_is_held_is_let_go_also_while_others_change_it() {
-    run(async |mut bench| {
+fn uninstall_removes_finalizers_despite_conflicts() {
+    run(async |mut fixture| {
         for name in ["one", "two"] {
-            bench.server.put(Watched::Resource(Kind::Topic), topic(name, "Delete"));
+            fixture.server.put(WatchedKind::Resource(Kind::Topic), topic(name, "Delete"));
         }
-        bench.settle().await;
-        bench.server.conflict(3);
+        fixture.settle().await;
+        fixture.server.inject_conflicts(3);
         let options = Options {
             namespaces: Vec::new(),
             namespace: "klamm-system".to_owned(),
@@ -482,12 +499,14 @@ fn whatever_is_held_is_let_go_also_while_others_change_it() {
             http: None,
             pull_secrets: Vec::new(),
         };
-        let (client, world) = (bench.server.client(), &bench.kubernetes.world);
-        let released = release_all(&client, world, &options, Rc::new(|| true)).await;
-        assert_eq!(released, Ok(2));
+        let (client, world) = (fixture.server.client(), &fixture.kubernetes.world);
+        let removed = remove_all_finalizers(&client, world, &options, Rc::new(|| true)).await;
+        assert_eq!(removed, Ok(2));
         for name in ["one", "two"] {
-            let topic =
-                bench.server.object(Watched::Resource(Kind::Topic), name).expect("it is there");
+            let topic = fixture
+                .server
+                .object(WatchedKind::Resource(Kind::Topic), name)
+                .expect("it is there");
             assert_eq!(topic["metadata"]["finalizers"], json!([]));
         }
     });

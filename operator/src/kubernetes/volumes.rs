@@ -8,42 +8,42 @@ use crds::{Cluster, Quantity};
 use serde_json::Value;
 
 use super::cache::Cache;
-use super::write::{controller, named};
-use super::{Kubernetes, PlatformError, RunningNode, machines, pod_of, pods, render};
+use super::write::{controller_uid, log_name};
+use super::{Kubernetes, PlatformError, RunningNode, node_loss, pod_ref, pods, render};
 
 /// How long a claim that may not grow is not asked again: somebody may have allowed it, or made room in a quota.
-const REFUSED_FOR: Duration = Duration::from_secs(300);
+const EXPANSION_BACKOFF: Duration = Duration::from_secs(300);
 /// How many claims are told by name: a message is short.
-const NAMED_MAX: usize = 8;
+const MAX_LISTED_CLAIMS: usize = 8;
 
 impl Kubernetes {
     /// The volume claims that ask for less than is declared, but for those that may not grow.
-    pub(super) fn to_grow(&self, cluster: &Cluster) -> Vec<(Rc<Value>, String)> {
+    pub(super) fn claims_to_expand(&self, cluster: &Cluster) -> Vec<(Rc<Value>, String)> {
         let cache = self.cache.borrow();
 
-        let mut small = small_claims(&pods::as_it_may_be(cluster, &cache), &cache);
-        let (refused, now) = (self.cannot_grow.borrow(), self.world.clock.tick());
-        small.retain(|(claim, declared)| {
+        let mut undersized = undersized_claims(&pods::effective_cluster(cluster, &cache), &cache);
+        let (rejected, now) = (self.rejected_expansions.borrow(), self.world.clock.tick());
+        undersized.retain(|(claim, declared)| {
             let uid = claim["metadata"]["uid"].as_str().unwrap_or_default();
-            refused.get(uid).is_none_or(|(size, until)| size != declared || *until <= now)
+            rejected.get(uid).is_none_or(|(size, retry_at)| size != declared || *retry_at <= now)
         });
-        small
+        undersized
     }
 
-    pub(super) async fn grow_volumes(&self, cluster: &Cluster) -> Result<(), PlatformError> {
-        for (claim, size) in self.to_grow(cluster) {
-            match self.writer.grow(&claim, &size).await {
+    pub(super) async fn expand_volumes(&self, cluster: &Cluster) -> Result<(), PlatformError> {
+        for (claim, size) in self.claims_to_expand(cluster) {
+            match self.writer.expand(&claim, &size).await {
                 Ok(()) => {}
                 // Its StorageClass does not allow it, or a quota, or a webhook. Another size is another question.
-                Err(PlatformError::Forbidden(why) | PlatformError::Invalid(why)) => {
+                Err(PlatformError::Forbidden(error) | PlatformError::Invalid(error)) => {
                     tracing::warn!(
-                        resource = %named(&claim),
-                        error = why,
+                        resource = %log_name(&claim),
+                        error = error,
                         "cannot expand a volume"
                     );
                     let uid = claim["metadata"]["uid"].as_str().unwrap_or_default();
-                    let until = self.world.clock.tick() + REFUSED_FOR;
-                    self.cannot_grow.borrow_mut().insert(uid.to_owned(), (size, until));
+                    let retry_at = self.world.clock.tick() + EXPANSION_BACKOFF;
+                    self.rejected_expansions.borrow_mut().insert(uid.to_owned(), (size, retry_at));
                 }
                 Err(error) => return Err(error),
             }
@@ -62,10 +62,10 @@ impl Kubernetes {
         }
         let name = cluster.metadata.name.as_deref().unwrap_or_default();
         // Its pool may be declared no more.
-        let Ok((possible, _)) = self.possible(cluster) else { return Ok(()) };
-        let had = pods::as_it_may_be(&possible, &self.cache.borrow());
-        let Some(pod) = render::pod_of(name, &had.spec, id) else { return Ok(()) };
-        let claim = claim_of(cluster, &pod, &self.cache.borrow());
+        let Ok((feasible, _)) = self.feasible_cluster(cluster) else { return Ok(()) };
+        let effective = pods::effective_cluster(&feasible, &self.cache.borrow());
+        let Some(pod) = render::pod_name(name, &effective.spec, id) else { return Ok(()) };
+        let claim = pod_claim(cluster, &pod, &self.cache.borrow());
         match claim {
             Some(claim) => self.writer.delete(&claim).await,
             None => Ok(()),
@@ -78,19 +78,18 @@ impl Kubernetes {
         cluster: &Cluster,
         node: &RunningNode,
     ) -> Result<(), PlatformError> {
-        let claim = claim_of(cluster, &node.pod, &self.cache.borrow());
+        let claim = pod_claim(cluster, &node.pod, &self.cache.borrow());
         let Some(claim) = claim else { return Ok(()) };
         // One that does not read as a time is refused by the API server.
-        let patience =
-            cluster.spec.disruption.node_loss_timeout.duration().unwrap_or(Duration::MAX);
-        let patience_ms = i64::try_from(patience.as_millis()).unwrap_or(i64::MAX);
-        let since_ms = self.world.clock.wall_ms().saturating_sub(patience_ms);
-        if !machines::is_lost(self.writer.client(), &claim, since_ms).await? {
+        let timeout = cluster.spec.disruption.node_loss_timeout.duration().unwrap_or(Duration::MAX);
+        let timeout_ms = i64::try_from(timeout.as_millis()).unwrap_or(i64::MAX);
+        let since_ms = self.world.clock.wall_ms().saturating_sub(timeout_ms);
+        if !node_loss::is_volume_lost(self.writer.client(), &claim, since_ms).await? {
             return Ok(());
         }
         // It goes once no pod uses it any more, and the StatefulSet makes another one.
         self.writer.delete(&claim).await?;
-        self.writer.end_at_once(&pod_of(cluster, node)).await
+        self.writer.force_delete(&pod_ref(cluster, node)).await
     }
 }
 
@@ -107,20 +106,20 @@ fn used_claims(cluster: &Cluster, cache: &Cache) -> Vec<Rc<Value>> {
     let nodes = render::nodes(&cluster.spec);
     // Claims of brokers that are no more, and those that go, are not theirs.
     let is_used = |claim: &Rc<Value>| {
-        let of =
+        let belongs_to =
             |node: &render::Node| claim["metadata"]["name"] == *format!("data-{}", node.pod(name));
-        claim["metadata"]["deletionTimestamp"].is_null() && nodes.iter().any(of)
+        claim["metadata"]["deletionTimestamp"].is_null() && nodes.iter().any(belongs_to)
     };
-    cache.claims_of(cluster).into_iter().filter(is_used).collect()
+    cache.claims(cluster).into_iter().filter(is_used).collect()
 }
 
 /// Those of them that ask for less than is declared, with that size. One without a volume cannot ask for another size.
-fn small_claims(cluster: &Cluster, cache: &Cache) -> Vec<(Rc<Value>, String)> {
+fn undersized_claims(cluster: &Cluster, cache: &Cache) -> Vec<(Rc<Value>, String)> {
     let with_size = |claim: Rc<Value>| {
         let (declared, _) =
             cluster.spec.storage_of(claim["metadata"]["labels"][render::POOL_LABEL].as_str());
-        let asked = Quantity(asked_for(&claim)?.to_owned()).bytes().ok()?;
-        (claim["status"]["phase"] == "Bound" && asked < declared.bytes().ok()?)
+        let requested = Quantity(requested_size(&claim)?.to_owned()).bytes().ok()?;
+        (claim["status"]["phase"] == "Bound" && requested < declared.bytes().ok()?)
             .then(|| (claim, declared.0.clone()))
     };
     used_claims(cluster, cache).into_iter().filter_map(with_size).collect()
@@ -128,68 +127,70 @@ fn small_claims(cluster: &Cluster, cache: &Cache) -> Vec<(Rc<Value>, String)> {
 
 /// The claims that lack labels or annotations from `spec.storage`.
 pub(super) fn unlabeled_claims(cluster: &Cluster, cache: &Cache) -> Vec<Rc<Value>> {
-    let wanted = render::claim_metadata(&cluster.spec);
+    let desired = render::claim_metadata(&cluster.spec);
     let mut claims = used_claims(cluster, cache);
-    claims.retain(|claim| !super::subset::holds(&wanted, &claim["metadata"]));
+    claims.retain(|claim| !super::subset::is_subset(&desired, &claim["metadata"]));
     claims
 }
 
-fn asked_for(claim: &Value) -> Option<&str> {
+fn requested_size(claim: &Value) -> Option<&str> {
     claim["spec"]["resources"]["requests"]["storage"].as_str()
 }
 
 /// In which way volumes are smaller than declared, if so.
-pub(super) fn smaller_than_declared(cluster: &Cluster, cache: &Cache) -> Option<String> {
-    let small = small_claims(cluster, cache);
-    let Some((claim, size)) = small.first() else { return still_growing(cluster, cache) };
+pub(super) fn pending_expansion(cluster: &Cluster, cache: &Cache) -> Option<String> {
+    let undersized = undersized_claims(cluster, cache);
+    let Some((claim, size)) = undersized.first() else {
+        return expansion_in_progress(cluster, cache);
+    };
     Some(format!(
         "storage.size is {}, but the claim {} requests {}; hint: expansion requires \
          allowVolumeExpansion in the StorageClass",
         size,
         claim["metadata"]["name"].as_str().unwrap_or_default(),
-        asked_for(claim).unwrap_or_default(),
+        requested_size(claim).unwrap_or_default(),
     ))
 }
 
 /// Which volume has not got yet what its claim asks for, if one has not.
-fn still_growing(cluster: &Cluster, cache: &Cache) -> Option<String> {
+fn expansion_in_progress(cluster: &Cluster, cache: &Cache) -> Option<String> {
     used_claims(cluster, cache).iter().find_map(|claim| {
-        let (asked, has) = (asked_for(claim)?, capacity(claim)?.1);
-        let is_smaller = has.bytes().ok()? < Quantity(asked.to_owned()).bytes().ok()?;
+        let (requested, actual) = (requested_size(claim)?, capacity(claim)?.1);
+        let is_smaller = actual.bytes().ok()? < Quantity(requested.to_owned()).bytes().ok()?;
         let name = claim["metadata"]["name"].as_str()?;
         is_smaller.then(|| {
             format!(
-                "the volume of the claim {name} has {} of the requested {asked}; hint: see \
+                "the volume of the claim {name} has {} of the requested {requested}; hint: see \
                  `kubectl describe pvc {name}` for the state of the expansion",
-                has.0
+                actual.0
             )
         })
     })
 }
 
 /// The claims that do not say yet that their cluster was formed.
-pub(super) fn unmarked_claims(cluster: &Cluster, cache: &Cache) -> Vec<Rc<Value>> {
+pub(super) fn claims_without_formed_label(cluster: &Cluster, cache: &Cache) -> Vec<Rc<Value>> {
     let is_formed = cluster.status.as_ref().is_some_and(|it| it.cluster_id.is_some());
-    let is_unmarked = |claim: &Rc<Value>| {
+    let lacks_label = |claim: &Rc<Value>| {
         is_formed && claim["metadata"]["labels"][render::FORMED_LABEL].as_str().is_none()
     };
-    cache.claims_of(cluster).into_iter().filter(is_unmarked).collect()
+    cache.claims(cluster).into_iter().filter(lacks_label).collect()
 }
 
 /// Why no broker may be made, if the cluster of this name was formed on volumes that none of those declared would have: as
 /// where a Cluster was deleted, and is declared anew with pools. They could not go on from it, and form no second one.
-pub(super) fn left_behind(cluster: &Cluster, cache: &Cache) -> Option<String> {
+pub(super) fn orphaned_volumes_error(cluster: &Cluster, cache: &Cache) -> Option<String> {
     let uid = cluster.metadata.uid.as_deref();
     // Where brokers were made, they have taken over from those that left such volumes.
-    let is_its = |set: &Rc<Value>| controller(set).is_none_or(|owner| Some(owner) == uid);
-    if cache.sets_of(cluster).iter().any(is_its) {
+    let is_owned = |set: &Rc<Value>| controller_uid(set).is_none_or(|owner| Some(owner) == uid);
+    if cache.stateful_sets(cluster).iter().any(is_owned) {
         return None;
     }
     let is_formed = |claim: &Rc<Value>| {
         let meta = &claim["metadata"];
         meta["deletionTimestamp"].is_null() && !meta["labels"][render::FORMED_LABEL].is_null()
     };
-    let mut formed = cache.claims_of(cluster);
+    let mut formed = cache.claims(cluster);
     formed.retain(is_formed);
     let used = used_claims(cluster, cache);
     if formed.is_empty() || formed.iter().any(|claim| used.contains(claim)) {
@@ -201,12 +202,12 @@ pub(super) fn left_behind(cluster: &Cluster, cache: &Cache) -> Option<String> {
          use them: {}; hint: recreate this Cluster with the earlier replicas, ordinals and \
          nodePools, or give it another name",
         formed.len(),
-        names.take(NAMED_MAX).collect::<Vec<_>>().join(", "),
+        names.take(MAX_LISTED_CLAIMS).collect::<Vec<_>>().join(", "),
     ))
 }
 
 /// The volume claim of a node.
-fn claim_of(cluster: &Cluster, pod: &str, cache: &Cache) -> Option<Rc<Value>> {
+fn pod_claim(cluster: &Cluster, pod: &str, cache: &Cache) -> Option<Rc<Value>> {
     let name = format!("data-{pod}");
-    cache.claims_of(cluster).into_iter().find(|it| it["metadata"]["name"] == *name)
+    cache.claims(cluster).into_iter().find(|it| it["metadata"]["name"] == *name)
 }

@@ -14,29 +14,29 @@ use kube::{Api, Client};
 use serde_json::{Value, json};
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-use super::cache::Watched;
-use super::watch::resource;
-use super::{FINALIZER, PlatformError, SIDE_BY_SIDE, render};
+use super::cache::WatchedKind;
+use super::watch::api_resource;
+use super::{FINALIZER, MAX_CONCURRENT_RECONCILES, PlatformError, render};
 
 /// Who wrote a field, by Kubernetes' books.
-pub(super) const MANAGER: &str = "klamm";
+pub(super) const FIELD_MANAGER: &str = "klamm";
 /// The same of statuses.
-const STATUS_MANAGER: &str = "klamm-status";
+const STATUS_FIELD_MANAGER: &str = "klamm-status";
 /// How many requests may be under way, of all Clusters together. The API server puts all of one account in one queue, so the
 /// lease is renewed behind them. More than one Cluster can have: what hangs in one holds up no other.
-pub(super) const AT_ONCE: usize = SIDE_BY_SIDE + 4;
+pub(super) const MAX_IN_FLIGHT: usize = MAX_CONCURRENT_RECONCILES + 4;
 
 /// The way to write.
 pub(super) struct Writer {
     client: Client,
     /// Whether we hold the lease.
-    may_write: Rc<dyn Fn() -> bool>,
-    turns: Semaphore,
+    is_leader: Rc<dyn Fn() -> bool>,
+    permits: Semaphore,
 }
 
 impl Writer {
-    pub(super) fn new(client: Client, may_write: Rc<dyn Fn() -> bool>) -> Self {
-        Self { client, may_write, turns: Semaphore::new(AT_ONCE) }
+    pub(super) fn new(client: Client, is_leader: Rc<dyn Fn() -> bool>) -> Self {
+        Self { client, is_leader, permits: Semaphore::new(MAX_IN_FLIGHT) }
     }
 
     /// Makes an object of ours as it should be, and gives the version that it has then; `live` is what is known to be there.
@@ -48,28 +48,30 @@ impl Writer {
     ) -> Result<Option<String>, PlatformError> {
         let kind = object["kind"].as_str().unwrap_or_default();
         let api = self.api(object)?;
-        let parameters = PatchParams::apply(MANAGER).force();
+        let parameters = PatchParams::apply(FIELD_MANAGER).force();
         let name = object["metadata"]["name"].as_str().unwrap_or_default();
-        let found = match live {
+        let existing = match live {
             Some(_) => None,
             None => {
-                let _turn = self.turn().await;
-                api.get_opt(name).await.map_err(|error| told(kind, name, &error))?
+                let _permit = self.permit().await;
+                api.get_opt(name).await.map_err(|error| api_error(kind, name, &error))?
             }
         };
-        let found = found.and_then(|found| serde_json::to_value(found).ok());
-        if let Some(found) = live.or(found.as_ref()).filter(|found| !is_ours(object, found)) {
-            return Err(taken(object, found));
+        let existing = existing.and_then(|existing| serde_json::to_value(existing).ok());
+        if let Some(existing) =
+            live.or(existing.as_ref()).filter(|existing| !is_owned(object, existing))
+        {
+            return Err(name_conflict(object, existing));
         }
-        let _turn = self.turn_to_write().await?;
+        let _permit = self.write_permit().await?;
         let applied = api.patch(name, &parameters, &Patch::Apply(object)).await;
-        let applied = applied.map_err(|error| told(kind, name, &error))?;
-        tracing::info!(resource = %named(object), "applied");
+        let applied = applied.map_err(|error| api_error(kind, name, &error))?;
+        tracing::info!(resource = %log_name(object), "applied");
         Ok(applied.metadata.resource_version)
     }
 
     /// Has the operator end a broker's pod, once it can be missed.
-    pub(super) async fn ask_for_restart(&self, pod: &Value) -> Result<(), PlatformError> {
+    pub(super) async fn request_restart(&self, pod: &Value) -> Result<(), PlatformError> {
         self.annotate(pod, render::RESTART_ANNOTATION, "asked").await
     }
 
@@ -83,12 +85,12 @@ impl Writer {
     }
 
     /// Says something on a volume claim, by a label.
-    pub(super) async fn mark(&self, claim: &Value, label: &str) -> Result<(), PlatformError> {
+    pub(super) async fn set_label(&self, claim: &Value, label: &str) -> Result<(), PlatformError> {
         self.merge(claim, json!({ "metadata": { "labels": { label: "true" } } })).await
     }
 
     /// Has a volume claim ask for so much.
-    pub(super) async fn grow(&self, claim: &Value, size: &str) -> Result<(), PlatformError> {
+    pub(super) async fn expand(&self, claim: &Value, size: &str) -> Result<(), PlatformError> {
         self.merge(claim, json!({ "spec": { "resources": { "requests": { "storage": size } } } }))
             .await
     }
@@ -103,12 +105,12 @@ impl Writer {
     /// Changes some fields of an object of ours.
     pub(super) async fn merge(&self, object: &Value, patch: Value) -> Result<(), PlatformError> {
         let kind = object["kind"].as_str().unwrap_or_default();
-        let _turn = self.turn_to_write().await?;
+        let _permit = self.write_permit().await?;
         let name = object["metadata"]["name"].as_str().unwrap_or_default();
         let parameters =
-            PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
+            PatchParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PatchParams::default() };
         let patched = self.api(object)?.patch(name, &parameters, &Patch::Merge(patch)).await;
-        patched.map(drop).map_err(|error| told(kind, name, &error))
+        patched.map(drop).map_err(|error| api_error(kind, name, &error))
     }
 
     /// The way to read what no watch shows.
@@ -118,17 +120,21 @@ impl Writer {
 
     /// Deletes an object of ours, and no other that came in its place.
     pub(super) async fn delete(&self, object: &Value) -> Result<(), PlatformError> {
-        self.delete_within(object, None).await
+        self.delete_with_grace(object, None).await
     }
 
     /// Deletes a pod whose machine cannot say that it is over.
-    pub(super) async fn end_at_once(&self, pod: &Value) -> Result<(), PlatformError> {
-        self.delete_within(pod, Some(0)).await
+    pub(super) async fn force_delete(&self, pod: &Value) -> Result<(), PlatformError> {
+        self.delete_with_grace(pod, Some(0)).await
     }
 
-    async fn delete_within(&self, object: &Value, grace: Option<u32>) -> Result<(), PlatformError> {
+    async fn delete_with_grace(
+        &self,
+        object: &Value,
+        grace: Option<u32>,
+    ) -> Result<(), PlatformError> {
         let kind = object["kind"].as_str().unwrap_or_default();
-        let _turn = self.turn_to_write().await?;
+        let _permit = self.write_permit().await?;
         let name = object["metadata"]["name"].as_str().unwrap_or_default();
         let uid = object["metadata"]["uid"].as_str().map(str::to_owned);
         let parameters = DeleteParams {
@@ -138,51 +144,55 @@ impl Writer {
         };
         match self.api(object)?.delete(name, &parameters).await {
             Ok(_) => {
-                tracing::info!(resource = %named(object), "deleted");
+                tracing::info!(resource = %log_name(object), "deleted");
                 Ok(())
             }
             Err(kube::Error::Api(status)) if status.code == 404 || status.code == 409 => Ok(()),
-            Err(error) => Err(told(kind, name, &error)),
+            Err(error) => Err(api_error(kind, name, &error)),
         }
     }
 
     /// Writes the status that `resource` carries; gives the resource as it is then.
-    pub(super) async fn status(&self, resource: &Resource) -> Result<Resource, PlatformError> {
+    pub(super) async fn update_status(
+        &self,
+        resource: &Resource,
+    ) -> Result<Resource, PlatformError> {
         let key = resource.key();
-        let _turn = self.turn_to_write().await?;
+        let _permit = self.write_permit().await?;
         let patch = json!({
             "apiVersion": crds::API_VERSION,
             "kind": key.kind.as_str(),
             "metadata": { "name": key.name },
             "status": resource.status_json(),
         });
-        let parameters = PatchParams::apply(STATUS_MANAGER).force();
+        let parameters = PatchParams::apply(STATUS_FIELD_MANAGER).force();
         let api = resource_api(&self.client, Some(&key.namespace), key.kind);
-        let written = api.patch_status(&key.name, &parameters, &Patch::Apply(patch)).await;
-        let written = written.map_err(|error| told(key.kind.as_str(), &key.name, &error))?;
-        decode_resource(key.kind, &written).map_err(PlatformError::Failed)
+        let updated = api.patch_status(&key.name, &parameters, &Patch::Apply(patch)).await;
+        let updated = updated.map_err(|error| api_error(key.kind.as_str(), &key.name, &error))?;
+        decode_resource(key.kind, &updated).map_err(PlatformError::Failed)
     }
 
     /// Whether a Cluster is there, and nobody has deleted it.
-    pub(super) async fn stays(&self, cluster: &Key) -> Result<bool, PlatformError> {
+    pub(super) async fn cluster_exists(&self, cluster: &Key) -> Result<bool, PlatformError> {
         let api: Api<Cluster> = Api::namespaced(self.client.clone(), &cluster.namespace);
-        let _turn = self.turn().await;
-        let found = api.get_opt(&cluster.name).await;
-        let found = found.map_err(|error| told(cluster.kind.as_str(), &cluster.name, &error))?;
-        Ok(found.is_some_and(|it| it.metadata.deletion_timestamp.is_none()))
+        let _permit = self.permit().await;
+        let existing = api.get_opt(&cluster.name).await;
+        let existing =
+            existing.map_err(|error| api_error(cluster.kind.as_str(), &cluster.name, &error))?;
+        Ok(existing.is_some_and(|it| it.metadata.deletion_timestamp.is_none()))
     }
 
     /// Puts our finalizer on a resource, or takes it off. One that is gone needs none.
     pub(super) async fn set_finalizer(
         &self,
         resource: &Resource,
-        is_wanted: bool,
+        is_present: bool,
     ) -> Result<(), PlatformError> {
         let key = resource.key();
-        let _turn = self.turn_to_write().await?;
+        let _permit = self.write_permit().await?;
         let others = resource.meta().finalizers.iter().flatten().filter(|it| *it != FINALIZER);
         let mut finalizers: Vec<String> = others.cloned().collect();
-        if is_wanted {
+        if is_present {
             finalizers.push(FINALIZER.to_owned());
         }
         // With the version: somebody else may have put one there meanwhile.
@@ -192,68 +202,71 @@ impl Writer {
         }});
         let api = resource_api(&self.client, Some(&key.namespace), key.kind);
         let parameters =
-            PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
+            PatchParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PatchParams::default() };
         match api.patch(&key.name, &parameters, &Patch::Merge(patch)).await {
             Ok(_) => Ok(()),
             Err(kube::Error::Api(status)) if status.code == 404 => Ok(()),
-            Err(error) => Err(told(key.kind.as_str(), &key.name, &error)),
+            Err(error) => Err(api_error(key.kind.as_str(), &key.name, &error)),
         }
     }
 
     /// Waits until one more request may be under way.
-    pub(super) async fn turn(&self) -> SemaphorePermit<'_> {
-        self.turns.acquire().await.expect("nobody closes it")
+    pub(super) async fn permit(&self) -> SemaphorePermit<'_> {
+        self.permits.acquire().await.expect("nobody closes it")
     }
 
     /// The same of a write. The lease is looked at afterwards: it may have ended meanwhile.
-    pub(super) async fn turn_to_write(&self) -> Result<SemaphorePermit<'_>, PlatformError> {
-        let turn = self.turn().await;
-        match (self.may_write)() {
-            true => Ok(turn),
+    pub(super) async fn write_permit(&self) -> Result<SemaphorePermit<'_>, PlatformError> {
+        let permit = self.permit().await;
+        match (self.is_leader)() {
+            true => Ok(permit),
             false => Err(PlatformError::Failed("another operator holds the lease".to_owned())),
         }
     }
 
     fn api(&self, object: &Value) -> Result<Api<DynamicObject>, PlatformError> {
         let kind = object["kind"].as_str().unwrap_or_default();
-        let watched = Watched::all().find(|it| it.names().2 == kind);
+        let watched = WatchedKind::all().find(|it| it.api_names().2 == kind);
         let watched = watched.ok_or_else(|| {
             PlatformError::Failed(format!("{kind} is not a kind that the operator manages"))
         })?;
         let namespace = object["metadata"]["namespace"].as_str().unwrap_or("default");
-        Ok(Api::namespaced_with(self.client.clone(), namespace, &resource(watched)))
+        Ok(Api::namespaced_with(self.client.clone(), namespace, &api_resource(watched)))
     }
 }
 
 /// Whether `found` is controlled by whom `object` is, or by nobody since its Cluster was deleted without it
 /// (`--cascade=orphan`).
-fn is_ours(object: &Value, found: &Value) -> bool {
-    match controller(found) {
-        Some(owner) => controller(object) == Some(owner),
-        None => cluster(found).is_some_and(|of| cluster(object) == Some(of)),
+fn is_owned(object: &Value, existing: &Value) -> bool {
+    match controller_uid(existing) {
+        Some(owner) => controller_uid(object) == Some(owner),
+        None => cluster_label(existing)
+            .is_some_and(|cluster_name| cluster_label(object) == Some(cluster_name)),
     }
 }
 
-fn cluster(object: &Value) -> Option<&str> {
+fn cluster_label(object: &Value) -> Option<&str> {
     object["metadata"]["labels"][render::CLUSTER_LABEL].as_str()
 }
 
 /// The uid of who controls an object.
-pub(super) fn controller(object: &Value) -> Option<&str> {
+pub(super) fn controller_uid(object: &Value) -> Option<&str> {
     let owners = object["metadata"]["ownerReferences"].as_array()?;
     owners.iter().find(|owner| owner["controller"] == true)?["uid"].as_str()
 }
 
 /// What was of an earlier Cluster of the same name is on its way out; anything else is somebody's.
-fn taken(object: &Value, found: &Value) -> PlatformError {
+fn name_conflict(object: &Value, existing: &Value) -> PlatformError {
     let kind = object["kind"].as_str().unwrap_or_default();
     let name = object["metadata"]["name"].as_str().unwrap_or_default();
-    match cluster(found) {
-        Some(of) if cluster(object) == Some(of) => PlatformError::Failed(format!(
-            "{kind} {name} belongs to an earlier Cluster of this name and is being removed"
-        )),
-        Some(of) => PlatformError::Invalid(format!(
-            "{kind} {name} belongs to the Cluster {of}; hint: give the new Cluster or pool \
+    match cluster_label(existing) {
+        Some(cluster_name) if cluster_label(object) == Some(cluster_name) => {
+            PlatformError::Failed(format!(
+                "{kind} {name} belongs to an earlier Cluster of this name and is being removed"
+            ))
+        }
+        Some(cluster_name) => PlatformError::Invalid(format!(
+            "{kind} {name} belongs to the Cluster {cluster_name}; hint: give the new Cluster or pool \
              another name"
         )),
         None => PlatformError::Invalid(format!(
@@ -264,14 +277,14 @@ fn taken(object: &Value, found: &Value) -> PlatformError {
 }
 
 /// What logs call an object, as they call resources: `StatefulSet default/demo`.
-pub(super) fn named(object: &Value) -> String {
-    let of = |key: &str| object["metadata"][key].as_str().unwrap_or_default();
+pub(super) fn log_name(object: &Value) -> String {
+    let field = |key: &str| object["metadata"][key].as_str().unwrap_or_default();
     let kind = object["kind"].as_str().unwrap_or_default();
-    format!("{kind} {}/{}", of("namespace"), of("name"))
+    format!("{kind} {}/{}", field("namespace"), field("name"))
 }
 
 /// What a person reads of an error of the API server's.
-pub(super) fn told(kind: &str, name: &str, error: &kube::Error) -> PlatformError {
+pub(super) fn api_error(kind: &str, name: &str, error: &kube::Error) -> PlatformError {
     match error {
         kube::Error::Api(status) if status.code == 403 => PlatformError::Forbidden(format!(
             "{kind} {name}: {}; hint: check the operator's RBAC permissions and the namespace's \
@@ -310,7 +323,7 @@ pub(super) fn resource_api(
     namespace: Option<&str>,
     kind: Kind,
 ) -> Api<DynamicObject> {
-    let resource = resource(Watched::Resource(kind));
+    let resource = api_resource(WatchedKind::Resource(kind));
     match namespace {
         Some(namespace) => Api::namespaced_with(client.clone(), namespace, &resource),
         None => Api::all_with(client.clone(), &resource),

@@ -18,7 +18,7 @@ mod resources;
 pub(crate) use resources::ResourceMap;
 pub use resources::Resources;
 
-pub use crate::platform_error::{PlatformError, Working};
+pub use crate::platform_error::{PlatformError, PlatformFuture};
 
 /// Where resources come from, where brokers run, and where a status goes. What is about single nodes is asked only where
 /// they are pods ([`Running::nodes`]).
@@ -43,22 +43,22 @@ pub trait Platform {
     fn resources(&self) -> Rc<Resources>;
 
     /// The brokers of `cluster` as they run now; `None` if none were ever asked for.
-    fn brokers(&self, cluster: &Cluster) -> Option<Running>;
+    fn brokers(&self, cluster: &Cluster) -> Option<RunningBrokers>;
 
     /// Makes so many brokers of `cluster` run as it declares, as far as that can be had without a restart of
     /// those that run ([`RunningNode::is_outdated`]) or, on a laptop, with one. Settings are checked before anything is
     /// stopped. May be repeated.
-    fn run_brokers<'a>(&'a self, cluster: &'a Cluster, count: i32) -> Working<'a, ()>;
+    fn run_brokers<'a>(&'a self, cluster: &'a Cluster, count: i32) -> PlatformFuture<'a, ()>;
 
     /// Stops the brokers of `cluster`. What they stored stays, unless the Cluster says otherwise. May be repeated.
-    fn stop_brokers<'a>(&'a self, cluster: &'a Cluster) -> Working<'a, ()>;
+    fn stop_brokers<'a>(&'a self, cluster: &'a Cluster) -> PlatformFuture<'a, ()>;
 
     /// Looks up why a node is not running, if [`Self::brokers`] cannot tell.
     fn diagnose<'a>(
         &'a self,
         _: &'a Cluster,
-        _: &'a Running,
-    ) -> Working<'a, Option<BrokerFailure>> {
+        _: &'a RunningBrokers,
+    ) -> PlatformFuture<'a, Option<BrokerFailure>> {
         Box::pin(std::future::ready(Ok(None)))
     }
 
@@ -67,30 +67,30 @@ pub trait Platform {
         &'a self,
         _: &'a Cluster,
         _: &'a RunningNode,
-    ) -> Working<'a, Option<String>> {
+    ) -> PlatformFuture<'a, Option<String>> {
         Box::pin(std::future::ready(Ok(None)))
     }
 
     /// Ends one node of `cluster`, so that it comes back as declared. It may only be asked for while nobody is disturbed
     /// by that, or with the lease for it ([`crate::cluster::roll`]). Another pod of the same name is left alone.
-    fn restart_node<'a>(&'a self, _: &'a Cluster, _: &'a RunningNode) -> Working<'a, ()> {
-        nothing_to_do()
+    fn restart_node<'a>(&'a self, _: &'a Cluster, _: &'a RunningNode) -> PlatformFuture<'a, ()> {
+        no_op()
     }
 
     /// Gives a node whose machine is lost an empty volume on another one, if its own is a part of that machine; else does
     /// nothing.
-    fn replace_volume<'a>(&'a self, _: &'a Cluster, _: &'a RunningNode) -> Working<'a, ()> {
-        nothing_to_do()
+    fn replace_volume<'a>(&'a self, _: &'a Cluster, _: &'a RunningNode) -> PlatformFuture<'a, ()> {
+        no_op()
     }
 
     /// Removes the volume of a node that was taken away, if the Cluster says so. The quorum has said that nothing is on it.
-    fn remove_volume<'a>(&'a self, _: &'a Cluster, _: i32) -> Working<'a, ()> {
-        nothing_to_do()
+    fn remove_volume<'a>(&'a self, _: &'a Cluster, _: i32) -> PlatformFuture<'a, ()> {
+        no_op()
     }
 
     /// Stops a node for good, which holds nothing any more. It is the last of its make, or the first.
-    fn take_node_away<'a>(&'a self, _: &'a Cluster, _: &'a RunningNode) -> Working<'a, ()> {
-        nothing_to_do()
+    fn remove_node<'a>(&'a self, _: &'a Cluster, _: &'a RunningNode) -> PlatformFuture<'a, ()> {
+        no_op()
     }
 
     /// The id that the brokers of `cluster` have, as far as it is known before they are asked: whoever answers with
@@ -107,33 +107,33 @@ pub trait Platform {
 
     /// Makes sure that a resource is not gone before [`Self::release`]: what its deletion asks for is done first. May
     /// be repeated. There is nothing to do where a resource goes only when it is released.
-    fn hold<'a>(&'a self, _: &'a Resource) -> Working<'a, ()> {
-        nothing_to_do()
+    fn ensure_finalizer<'a>(&'a self, _: &'a Resource) -> PlatformFuture<'a, ()> {
+        no_op()
     }
 
     /// Whether a Cluster is there, and nobody has deleted it. It is asked anew, before something is deleted that would
     /// outlive it: [`Self::resources`] may be a moment old.
-    fn stays<'a>(&'a self, _: &'a Key) -> Working<'a, bool> {
+    fn cluster_exists<'a>(&'a self, _: &'a Key) -> PlatformFuture<'a, bool> {
         Box::pin(std::future::ready(Ok(true)))
     }
 
     /// Writes the status that `resource` carries.
-    fn write_status<'a>(&'a self, resource: &'a Resource) -> Working<'a, ()>;
+    fn write_status<'a>(&'a self, resource: &'a Resource) -> PlatformFuture<'a, ()>;
 
     /// Lets a resource that is being deleted go: everything that its policy asked for is done.
-    fn release<'a>(&'a self, key: &'a Key) -> Working<'a, ()>;
+    fn remove_finalizer<'a>(&'a self, key: &'a Key) -> PlatformFuture<'a, ()>;
 
     /// Tells a person what happened. Repeats are the platform's to fold.
     fn emit(&self, event: Event);
 
     /// Somebody begins to look at a resource; for who counts. It may be given up without an end, with its Cluster.
-    fn look_began(&self, _: &Key) {}
+    fn reconcile_started(&self, _: &Key) {}
 
     /// The look is over, and this is how it came out.
-    fn look_ended(&self, _: &Key, _: Next) {}
+    fn reconcile_finished(&self, _: &Key, _: Requeue) {}
 }
 
-fn nothing_to_do<'a>() -> Working<'a, ()> {
+fn no_op<'a>() -> PlatformFuture<'a, ()> {
     Box::pin(std::future::ready(Ok(())))
 }
 
@@ -143,29 +143,29 @@ pub struct Limits {
     /// How many brokers it can run for one cluster.
     pub max_brokers: i32,
     /// How many resources of a cluster are looked at side by side.
-    pub side_by_side: usize,
+    pub max_concurrent_reconciles: usize,
     /// How long a ConsumerGroup's figures may be old before they are written again. What is important
     /// (conditions, state, members) is always written at once.
-    pub group_figures_every: Duration,
+    pub lag_update_interval: Duration,
     /// How often everything is looked at although nothing changed.
-    pub resync_every: Duration,
+    pub resync_period: Duration,
 }
 
 /// The brokers of one cluster, as they run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Running {
+pub struct RunningBrokers {
     /// How many there are, or are about to be.
     pub count: i32,
     /// Whether all that can be done without a restart is done.
-    pub is_as_wanted: bool,
+    pub is_synced: bool,
     /// Each of them, where they are pods.
     pub nodes: Vec<RunningNode>,
     /// The image that the platform comes with, if brokers have another one.
-    pub upgrade: Option<String>,
+    pub newer_image: Option<String>,
     /// In which way their volumes are smaller than declared, if so.
-    pub smaller: Option<String>,
+    pub pending_expansion: Option<String>,
     /// Which listener is not reachable yet, while all else proceeds.
-    pub pending: Option<String>,
+    pub pending_listener: Option<String>,
     /// Which broker lacks the rack that the spec asks for.
     pub rack_unknown: Option<String>,
     /// Why they do not run as wanted, if so.
@@ -178,29 +178,29 @@ pub struct Running {
 
 impl RunningNode {
     /// The name of its StatefulSet.
-    pub(crate) fn set(&self) -> &str {
+    pub(crate) fn stateful_set(&self) -> &str {
         self.pod.rsplit_once('-').map_or("", |(set, _)| set)
     }
 
     /// Whether it is to be kept stopped, and is: its pod runs, so that one can look at its disk.
-    pub(crate) fn is_kept_stopped(&self) -> bool {
-        let is_there = self.is_running && !self.is_going && !self.is_outdated;
-        self.is_fenced && is_there && !self.is_ready
+    pub(crate) fn is_fenced_and_stopped(&self) -> bool {
+        let is_current = self.is_running && !self.is_terminating && !self.is_outdated;
+        self.is_fenced && is_current && !self.is_ready
     }
 }
 
-impl Running {
+impl RunningBrokers {
     /// The nodes of which something holds, by id.
-    pub(crate) fn those<'a>(
+    pub(crate) fn node_ids<'a>(
         &'a self,
-        holds: impl Fn(&RunningNode) -> bool + 'a,
+        predicate: impl Fn(&RunningNode) -> bool + 'a,
     ) -> impl Iterator<Item = i32> + 'a {
-        self.nodes.iter().filter(move |node| holds(node)).map(|node| node.id)
+        self.nodes.iter().filter(move |node| predicate(node)).map(|node| node.id)
     }
 
     /// How many brokers are to serve: not one that is kept stopped.
-    pub(crate) fn awaited(&self) -> i32 {
-        let stopped = self.those(|node| node.is_broker && node.is_kept_stopped()).count();
+    pub(crate) fn expected_ready(&self) -> i32 {
+        let stopped = self.node_ids(|node| node.is_broker && node.is_fenced_and_stopped()).count();
         self.count - i32::try_from(stopped).unwrap_or(0)
     }
 }
@@ -219,7 +219,7 @@ pub struct RunningNode {
     /// Whether its process runs. Who takes away one that does not disturbs nobody.
     pub is_running: bool,
     /// Whether it was told to go.
-    pub is_going: bool,
+    pub is_terminating: bool,
     /// Whether it is to be kept stopped, with its pod and its volume there.
     pub is_fenced: bool,
     /// Whether it runs with what was declared before, and only a restart changes that.
@@ -227,9 +227,9 @@ pub struct RunningNode {
     /// Whether it holds partitions.
     pub is_broker: bool,
     /// The machine that its pod is on.
-    pub machine: Option<String>,
+    pub kube_node: Option<String>,
     /// For how long its pod should have been gone, or has found no machine.
-    pub stuck: Option<Duration>,
+    pub stuck_for: Option<Duration>,
     /// Whether somebody has deleted its volume: it is there as long as the pod is, with all that is on it.
     pub is_losing_volume: bool,
     /// Whether fewer are declared, and it is one of those that are too many.
@@ -281,7 +281,7 @@ impl BrokerFailure {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Event {
     /// About which resource.
-    pub about: Key,
+    pub regarding: Key,
     /// Whether a person should look.
     pub is_warning: bool,
     /// In one word, of the kind's closed set of reasons.
@@ -292,7 +292,7 @@ pub struct Event {
 
 /// How a resource came out of a look at it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Next {
+pub enum Requeue {
     /// As declared, or refused until something changes.
     Settled,
     /// On its way.
@@ -301,7 +301,7 @@ pub enum Next {
     Retry,
 }
 
-impl Next {
+impl Requeue {
     /// How metrics name it.
     pub fn as_str(self) -> &'static str {
         match self {

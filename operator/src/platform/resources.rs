@@ -21,12 +21,12 @@ pub struct Resources {
 
 impl Resources {
     /// Puts a resource in, in the place of the one with its key.
-    pub fn put(&mut self, resource: Resource) {
+    pub fn insert(&mut self, resource: Resource) {
         let (key, resource) = (resource.key(), Rc::new(resource));
-        let (cluster, claim) = (resource.cluster_key(), wanted(&resource));
+        let (cluster, claim) = (resource.cluster_key(), claim_key(&resource));
         let old = self.all.get(&key);
-        if old.is_none_or(|old| old.cluster_key() != cluster || wanted(old) != claim) {
-            self.take(&key);
+        if old.is_none_or(|old| old.cluster_key() != cluster || claim_key(old) != claim) {
+            self.remove(&key);
             if let Some(claim) = claim {
                 self.by_claim.entry(claim).or_default().insert(key.clone());
             }
@@ -36,7 +36,7 @@ impl Resources {
     }
 
     /// Takes the resource with this key out.
-    pub fn take(&mut self, key: &Key) -> Option<Rc<Resource>> {
+    pub fn remove(&mut self, key: &Key) -> Option<Rc<Resource>> {
         let old = self.all.remove(key)?;
         let cluster = old.cluster_key();
         if let Some(members) = self.by_cluster.get_mut(&cluster) {
@@ -45,7 +45,7 @@ impl Resources {
                 self.by_cluster.remove(&cluster);
             }
         }
-        if let Some(claim) = wanted(&old)
+        if let Some(claim) = claim_key(&old)
             && let Some(keys) = self.by_claim.get_mut(&claim)
         {
             keys.remove(key);
@@ -88,7 +88,7 @@ impl Resources {
     }
 
     /// What belongs to a Cluster, itself first.
-    pub fn of_cluster(&self, cluster: &Key) -> impl Iterator<Item = (&Key, &Rc<Resource>)> {
+    pub fn in_cluster(&self, cluster: &Key) -> impl Iterator<Item = (&Key, &Rc<Resource>)> {
         self.by_cluster.get(cluster).into_iter().flatten()
     }
 
@@ -127,26 +127,26 @@ impl Resources {
     }
 
     /// The other resources that declare the same object as `resource`.
-    pub(crate) fn rivals<'a>(
+    pub(crate) fn conflicting<'a>(
         &'a self,
         resource: &Resource,
     ) -> impl Iterator<Item = &'a Resource> + use<'a> {
-        let own = resource.key();
-        let all =
-            wanted(resource).map(|(cluster, kind, name)| self.declaring(&cluster, kind, &name));
-        all.into_iter().flatten().filter(move |it| it.key() != own)
+        let key = resource.key();
+        let claimants =
+            claim_key(resource).map(|(cluster, kind, name)| self.declaring(&cluster, kind, &name));
+        claimants.into_iter().flatten().filter(move |it| it.key() != key)
     }
 }
 
 impl FromIterator<Resource> for Resources {
     fn from_iter<I: IntoIterator<Item = Resource>>(resources: I) -> Self {
-        let mut all = Self::default();
-        resources.into_iter().for_each(|resource| all.put(resource));
-        all
+        let mut index = Self::default();
+        resources.into_iter().for_each(|resource| index.insert(resource));
+        index
     }
 }
 
-fn wanted(resource: &Resource) -> Option<(Key, Kind, String)> {
+fn claim_key(resource: &Resource) -> Option<(Key, Kind, String)> {
     Some((resource.cluster_key(), resource.kind(), resource.policy().managed_name()?))
 }
 
@@ -170,15 +170,19 @@ mod tests {
     }
 
     #[test]
-    fn an_index_follows_what_is_put_and_taken() {
-        let mut all: Resources =
+    fn indexes_follow_inserts_and_removals() {
+        let mut resources: Resources =
             [topic("a", "one", Some("x")), topic("x", "one", None)].into_iter().collect();
-        assert_eq!(all.declaring(&cluster("one"), Kind::Topic, "x").count(), 2);
-        all.put(topic("a", "two", Some("x")));
-        assert_eq!(all.declaring(&cluster("one"), Kind::Topic, "x").count(), 1);
-        assert_eq!(all.of_cluster(&cluster("two")).count(), 1);
-        assert!(all.take(&topic("a", "two", None).key()).is_some());
-        assert_eq!(all.of_cluster(&cluster("two")).count(), 0);
-        assert_eq!(all.clusters().count(), 1, "a Cluster that is named by nobody is forgotten");
+        assert_eq!(resources.declaring(&cluster("one"), Kind::Topic, "x").count(), 2);
+        resources.insert(topic("a", "two", Some("x")));
+        assert_eq!(resources.declaring(&cluster("one"), Kind::Topic, "x").count(), 1);
+        assert_eq!(resources.in_cluster(&cluster("two")).count(), 1);
+        assert!(resources.remove(&topic("a", "two", None).key()).is_some());
+        assert_eq!(resources.in_cluster(&cluster("two")).count(), 0);
+        assert_eq!(
+            resources.clusters().count(),
+            1,
+            "a Cluster that is named by nobody is forgotten"
+        );
     }
 }

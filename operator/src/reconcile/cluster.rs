@@ -5,73 +5,76 @@ use crds::{Cluster, ClusterStatus, Condition, Kind, Resource, conditions};
 
 use super::kinds::ResourceState;
 use super::status::{emit_events, write_status};
-use super::{Next, Reconciled};
+use super::{ReconcileResult, Requeue};
 use crate::cluster;
 use crate::now::Now;
-use crate::platform::{Platform, PlatformError, Resources, Running};
+use crate::platform::{Platform, PlatformError, Resources, RunningBrokers};
 use crate::security;
 
 pub(super) async fn reconcile(
     platform: &dyn Platform,
     cluster: &Cluster,
-    all: &Resources,
+    resources: &Resources,
     state: &mut ResourceState,
     now: Now,
-) -> Reconciled {
+) -> ReconcileResult {
     let key = crds::resource::key(Kind::Cluster, &cluster.metadata);
-    let secured = match platform.security() {
+    let security_outcome = match platform.security() {
         Some(platform) => {
-            let users: Vec<_> = all.users(&key).collect();
+            let users: Vec<_> = resources.users(&key).collect();
             Box::pin(security::reconcile(platform, cluster, &users, now.wall_ms)).await
         }
         None => security::Outcome::default(),
     };
-    let mut seen = cluster::observe(cluster, platform).await;
-    let mut plan = cluster::plan(cluster, &seen, now);
+    let mut observed = cluster::observe(cluster, platform).await;
+    let mut plan = cluster::plan(cluster, &observed, now);
     let mut outcome = cluster::apply(cluster, &plan, platform).await;
-    if outcome.done.contains(&cluster::Step::Release) {
-        return Reconciled {
-            next: Next::Settled,
-            steps: outcome.done.len(),
+    if outcome.applied.contains(&cluster::Step::RemoveFinalizer) {
+        return ReconcileResult {
+            requeue: Requeue::Settled,
+            steps: outcome.applied.len(),
             written: false,
             is_idle: false,
         };
     }
-    if !outcome.done.is_empty() {
-        seen = cluster::observe(cluster, platform).await;
+    if !outcome.applied.is_empty() {
+        observed = cluster::observe(cluster, platform).await;
     }
     // A change to security must not make a missing broker look like a rolling restart.
-    if seen.running.as_ref().is_some_and(|it| it.nodes.iter().all(|node| node.is_ready)) {
-        plan.progress = plan.progress.or_else(|| secured.progress.first().cloned());
+    if observed.running.as_ref().is_some_and(|it| it.nodes.iter().all(|node| node.is_ready)) {
+        plan.progress = plan.progress.or_else(|| security_outcome.progress.first().cloned());
     }
-    let lasting = secured.error.clone().filter(|it| !matches!(it, PlatformError::Failed(_)));
-    outcome.failure = outcome.failure.or(lasting.map(Into::into));
-    let mut status = cluster::status(cluster, &seen, &plan, &outcome, now);
-    security::update_status(&mut status, cluster, &secured, now);
+    let permanent_error =
+        security_outcome.error.clone().filter(|it| !matches!(it, PlatformError::Failed(_)));
+    outcome.failure = outcome.failure.or(permanent_error.map(Into::into));
+    let mut status = cluster::status(cluster, &observed, &plan, &outcome, now);
+    security::update_status(&mut status, cluster, &security_outcome, now);
     report_unwatched(&mut status, cluster, platform, now);
-    let is_ready = |it: &Running| status.ready_replicas >= it.awaited() && it.count > 0;
-    let ready = seen.running.as_ref().is_some_and(is_ready);
-    let is_told = cluster.status.as_ref() == Some(&status);
+    let is_ready =
+        |it: &RunningBrokers| status.ready_replicas >= it.expected_ready() && it.count > 0;
+    let ready = observed.running.as_ref().is_some_and(is_ready);
+    let is_unchanged = cluster.status.as_ref() == Some(&status);
     // Pods may wait for a machine for days, and the platform tells when they have one.
-    let is_nobody_there = is_told && outcome.done.is_empty() && platform.admin(&key).is_err();
-    let next = if secured.has_written {
-        Next::Soon
-    } else if outcome.failure.is_some() || secured.error.is_some() || is_nobody_there {
-        Next::Retry
+    let is_unreachable =
+        is_unchanged && outcome.applied.is_empty() && platform.admin(&key).is_err();
+    let requeue = if security_outcome.has_written {
+        Requeue::Soon
+    } else if outcome.failure.is_some() || security_outcome.error.is_some() || is_unreachable {
+        Requeue::Retry
     } else if (ready && plan.progress.is_none()) || cluster.spec.paused {
-        Next::Settled
+        Requeue::Settled
     } else {
-        Next::Soon
+        Requeue::Soon
     };
     let mut written = false;
-    if !is_told {
+    if !is_unchanged {
         let old = cluster.status.as_ref().map(|it| it.conditions.as_slice());
         emit_events(platform, &key, old.unwrap_or_default(), &status.conditions);
         let mut new = cluster.clone();
         new.status = Some(status);
         written = write_status(platform, Resource::Cluster(Box::new(new)), state, now).await;
     }
-    Reconciled { next, steps: outcome.done.len(), written, is_idle: false }
+    ReconcileResult { requeue, steps: outcome.applied.len(), written, is_idle: false }
 }
 
 /// The operator cannot see the resources of an unwatched namespace, so only the Cluster can report them.
@@ -82,8 +85,8 @@ fn report_unwatched(
     now: Now,
 ) {
     let grants = cluster.spec.authorization.iter().flat_map(|it| &it.namespaces).map(|it| &it.name);
-    let mut named = cluster.spec.allowed_namespaces.names.iter().chain(grants);
-    let Some(unwatched) = named.find(|it| !platform.watches(it)) else {
+    let mut namespaces = cluster.spec.allowed_namespaces.names.iter().chain(grants);
+    let Some(unwatched) = namespaces.find(|it| !platform.watches(it)) else {
         return conditions::clear(&mut status.conditions, NAMESPACE_UNWATCHED);
     };
     let condition = Condition {

@@ -4,10 +4,10 @@ use crds::{ConsumerGroup, Kind, Resource};
 
 use super::kinds::{ParentState, ResourceState};
 use super::status::{emit_events, write_status};
-use super::{Next, Reconciled};
-use crate::cluster::ClusterSeen;
+use super::{ReconcileResult, Requeue};
+use crate::cluster::ClusterState;
 use crate::consumer_group::{self, Progress};
-use crate::now::{Now, millis, rfc3339};
+use crate::now::{Now, parse_rfc3339, rfc3339};
 use crate::platform::Platform;
 
 pub(super) async fn reconcile(
@@ -16,64 +16,67 @@ pub(super) async fn reconcile(
     (cluster, admin): ParentState,
     state: &mut ResourceState,
     now: Now,
-) -> Reconciled {
-    let asked = admin.clone();
-    let observed = consumer_group::observe(group, cluster.clone(), admin.clone(), now).await;
-    let mut seen = observed.unwrap_or_else(|error| consumer_group::Observed::unreachable(&error));
-    let plan = consumer_group::plan(group, &seen, now);
+) -> ReconcileResult {
+    let lag_admin = admin.clone();
+    let result = consumer_group::observe(group, cluster.clone(), admin.clone(), now).await;
+    let mut observed = result.unwrap_or_else(|error| consumer_group::Observed::unreachable(&error));
+    let plan = consumer_group::plan(group, &observed, now);
     let outcome = consumer_group::apply(group, &plan, admin.as_deref(), platform).await;
-    if outcome.done.contains(&consumer_group::Step::Release) {
-        return Reconciled {
-            next: Next::Settled,
-            steps: outcome.done.len(),
+    if outcome.applied.contains(&consumer_group::Step::RemoveFinalizer) {
+        return ReconcileResult {
+            requeue: Requeue::Settled,
+            steps: outcome.applied.len(),
             written: false,
             is_idle: false,
         };
     }
-    if !outcome.done.is_empty() {
+    if !outcome.applied.is_empty() {
         // What the steps did is in the journal: the next pass finds it there.
         match consumer_group::observe(group, cluster, admin, now).await {
-            Ok(after) => seen = after,
-            Err(_) => return Reconciled { steps: outcome.done.len(), ..Reconciled::RETRY },
+            Ok(after) => observed = after,
+            Err(_) => {
+                return ReconcileResult { steps: outcome.applied.len(), ..ReconcileResult::RETRY };
+            }
         }
     }
-    let progress = state.progress.get_or_insert_with(|| since_last_status(group));
-    let moved_ms = match seen.cluster {
-        ClusterSeen::Ready { .. } => progress.update(&seen.positions, now.wall_ms),
-        ClusterSeen::NotFound | ClusterSeen::Denied(_) | ClusterSeen::NotReady(_) => {
-            progress.moved_ms()
+    let progress = state.progress.get_or_insert_with(|| progress_from_status(group));
+    let progressed_ms = match observed.cluster {
+        ClusterState::Ready { .. } => progress.update(&observed.positions, now.wall_ms),
+        ClusterState::NotFound | ClusterState::Denied(_) | ClusterState::NotReady(_) => {
+            progress.progressed_ms()
         }
     };
-    let mut status = consumer_group::status(group, &seen, &plan, &outcome, moved_ms, now);
+    let mut status = consumer_group::status(group, &observed, &plan, &outcome, progressed_ms, now);
     let is_pending = matches!(plan.reset, Some(consumer_group::ResetPlan::Pending(_)));
-    let next = match (&outcome.failure, &seen.cluster) {
-        (Some(consumer_group::Failure::Retry(_)), _) | (None, ClusterSeen::NotReady(_)) => {
-            Next::Retry
+    let requeue = match (&outcome.failure, &observed.cluster) {
+        (Some(consumer_group::Failure::Retry(_)), _) | (None, ClusterState::NotReady(_)) => {
+            Requeue::Retry
         }
-        (Some(consumer_group::Failure::GroupNotEmpty), _) => Next::Soon,
-        (Some(consumer_group::Failure::Rejected(_)) | None, _) if is_pending => Next::Soon,
-        (Some(consumer_group::Failure::Rejected(_)) | None, _) => Next::Settled,
+        (Some(consumer_group::Failure::GroupNotEmpty), _) => Requeue::Soon,
+        (Some(consumer_group::Failure::Rejected(_)) | None, _) if is_pending => Requeue::Soon,
+        (Some(consumer_group::Failure::Rejected(_)) | None, _) => Requeue::Settled,
     };
     let old = group.status.clone().unwrap_or_default();
-    let since = state.written.map(|at| now.tick.saturating_sub(at));
-    let every = platform.limits().group_figures_every;
+    let since = state.status_written_at.map(|written_at| now.tick.saturating_sub(written_at));
+    let interval = platform.limits().lag_update_interval;
     let mut written = false;
-    if group.status.is_none() || consumer_group::worth_writing(&old, &status, since, every) {
+    if group.status.is_none() || consumer_group::needs_update(&old, &status, since, interval) {
         let key = crds::resource::key(Kind::ConsumerGroup, &group.metadata);
         emit_events(platform, &key, &old.conditions, &status.conditions);
-        if let (Some(lag), Some(admin)) = (&mut status.lag, &asked) {
-            let since = consumer_group::behind_since(&seen.positions, admin.as_ref()).await;
+        if let (Some(lag), Some(admin)) = (&mut status.lag, &lag_admin) {
+            let since =
+                consumer_group::oldest_unread_timestamp(&observed.positions, admin.as_ref()).await;
             lag.behind_since = since.map(rfc3339);
         }
         let mut new = group.clone();
         new.status = Some(status);
         written = write_status(platform, Resource::ConsumerGroup(Box::new(new)), state, now).await;
     }
-    Reconciled { next, steps: outcome.done.len(), written, is_idle: false }
+    ReconcileResult { requeue, steps: outcome.applied.len(), written, is_idle: false }
 }
 
-fn since_last_status(group: &ConsumerGroup) -> Progress {
+fn progress_from_status(group: &ConsumerGroup) -> Progress {
     let last = group.status.as_ref().and_then(|it| it.lag.as_ref());
-    let at = last.and_then(|lag| lag.progressed_at.as_deref()).and_then(millis);
-    Progress::since(at.unwrap_or(0))
+    let progressed_ms = last.and_then(|lag| lag.progressed_at.as_deref()).and_then(parse_rfc3339);
+    Progress::new(progressed_ms.unwrap_or(0))
 }

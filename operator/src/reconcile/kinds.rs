@@ -6,23 +6,23 @@ use std::time::Duration;
 use crds::{Key, Kind, Resource};
 
 use super::status::emit_retained;
-use super::{Next, Reconciled};
-use crate::cluster::{self, ClusterSeen};
+use super::{ReconcileResult, Requeue};
+use crate::cluster::{self, ClusterState};
 use crate::consumer_group::Progress;
 use crate::kafka::Admin;
 use crate::now::Now;
 use crate::platform::{Platform, Resources};
 use crate::tenancy::{self, deletion};
-use crate::topic::News;
+use crate::topic::TopicChanges;
 
 /// A Cluster as its dependent resources see it, with a client if its brokers are reachable.
-pub(super) type ParentState = (ClusterSeen, Option<Rc<dyn Admin>>);
+pub(super) type ParentState = (ClusterState, Option<Rc<dyn Admin>>);
 
 /// What is remembered about a resource between reconciliations.
 #[derive(Default)]
 pub(super) struct ResourceState {
     /// When its status was last written.
-    pub(super) written: Option<Duration>,
+    pub(super) status_written_at: Option<Duration>,
     /// When a ConsumerGroup's offsets last advanced.
     pub(super) progress: Option<Progress>,
     /// Whether a Topic's creation was sent, and its id is not recorded yet.
@@ -33,12 +33,12 @@ pub(super) struct ResourceState {
 /// The changes that a cluster's brokers last reported.
 #[derive(Default)]
 pub(super) struct Changes {
-    topics: News,
+    topics: TopicChanges,
 }
 
 impl Changes {
     pub(super) async fn refresh(&mut self, admin: Option<&dyn Admin>, now: Now) {
-        self.topics.hear(admin, now).await;
+        self.topics.refresh(admin, now).await;
     }
 
     /// What has changed, or `None` if anything may have.
@@ -49,7 +49,7 @@ impl Changes {
     /// Whether the resource's counterpart on the brokers may have changed.
     pub(super) fn may_affect(&self, resource: &Resource) -> bool {
         match resource {
-            Resource::Topic(topic) => self.topics.is_about(topic),
+            Resource::Topic(topic) => self.topics.may_affect(topic),
             _ => true,
         }
     }
@@ -58,7 +58,7 @@ impl Changes {
 /// The entries of [`Changes::subjects`] that affect a resource. Only kinds that can be at rest have any.
 pub(super) fn subjects(resource: &Resource) -> Vec<String> {
     let Resource::Topic(topic) = resource else { return Vec::new() };
-    News::subjects_of(topic)
+    TopicChanges::subjects_of(topic)
 }
 
 /// Whether other resources depend on this one, so that it is reconciled first.
@@ -69,53 +69,63 @@ pub(super) fn is_parent(key: &Key) -> bool {
 /// Observes a parent on behalf of its dependents.
 pub(super) async fn observe_parent(
     key: &Key,
-    all: &Resources,
+    resources: &Resources,
     platform: &dyn Platform,
 ) -> ParentState {
-    cluster::see(key, all, platform).await
+    cluster::observe_state(key, resources, platform).await
 }
 
 /// Ensures the resource's finalizer, applies the rules of [`tenancy`], then runs the reconciler of its kind.
 pub(super) async fn reconcile(
     platform: &dyn Platform,
     resource: &Resource,
-    all: &Resources,
-    seen: Option<&ParentState>,
+    resources: &Resources,
+    parent_state: Option<&ParentState>,
     state: &mut ResourceState,
     now: Now,
-) -> Reconciled {
+) -> ReconcileResult {
     if resource.meta().deletion_timestamp.is_none()
-        && let Err(error) = platform.hold(resource).await
+        && let Err(error) = platform.ensure_finalizer(resource).await
     {
         tracing::warn!(resource = %resource.key(), %error, "cannot update the finalizer");
-        return Reconciled::RETRY;
+        return ReconcileResult::RETRY;
     }
-    if let Some(retention) = deletion::retention(resource, all) {
-        if let Err(error) = platform.release(&resource.key()).await {
+    if let Some(retention) = deletion::retention(resource, resources) {
+        if let Err(error) = platform.remove_finalizer(&resource.key()).await {
             tracing::warn!(resource = %resource.key(), %error, "cannot remove the finalizer");
-            return Reconciled::RETRY;
+            return ReconcileResult::RETRY;
         }
         emit_retained(platform, resource.cluster_key(), retention.message(resource));
-        return Reconciled { next: Next::Settled, steps: 1, ..Reconciled::RETRY };
+        return ReconcileResult { requeue: Requeue::Settled, steps: 1, ..ReconcileResult::RETRY };
     }
-    let parent = seen;
-    let seen = || match tenancy::admit(resource, all) {
-        Err(denial) => (ClusterSeen::Denied(denial), None),
-        Ok(()) => seen.cloned().unwrap_or((ClusterSeen::NotFound, None)),
+    let parent = parent_state;
+    let parent_state = || match tenancy::admit(resource, resources) {
+        Err(denial) => (ClusterState::Denied(denial), None),
+        Ok(()) => parent_state.cloned().unwrap_or((ClusterState::NotFound, None)),
     };
     match resource {
         Resource::Cluster(it) => {
-            Box::pin(super::cluster::reconcile(platform, it, all, state, now)).await
+            Box::pin(super::cluster::reconcile(platform, it, resources, state, now)).await
         }
         Resource::User(it) => {
-            Box::pin(super::user::reconcile(platform, it, all, parent, state, now)).await
+            Box::pin(super::user::reconcile(platform, it, resources, parent, state, now)).await
         }
         Resource::Schema(it) => {
-            Box::pin(super::schema::reconcile(platform, it, all, &seen().0, state, now)).await
+            Box::pin(super::schema::reconcile(
+                platform,
+                it,
+                resources,
+                &parent_state().0,
+                state,
+                now,
+            ))
+            .await
         }
-        Resource::Topic(it) => super::topic::reconcile(platform, it, all, seen(), state, now).await,
+        Resource::Topic(it) => {
+            super::topic::reconcile(platform, it, resources, parent_state(), state, now).await
+        }
         Resource::ConsumerGroup(it) => {
-            super::consumer_group::reconcile(platform, it, seen(), state, now).await
+            super::consumer_group::reconcile(platform, it, parent_state(), state, now).await
         }
     }
 }

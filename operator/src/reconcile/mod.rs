@@ -32,17 +32,17 @@ use futures_util::future::LocalBoxFuture;
 use self::kinds::{Changes, ParentState};
 use self::queue::{Queue, Schedule};
 use crate::now::Now;
-pub use crate::platform::Next;
+pub use crate::platform::Requeue;
 use crate::platform::{Platform, Resources};
 
 /// The first wait after a step failed; it doubles with each further failure.
-const RETRY_FIRST: Duration = Duration::from_millis(500);
+const MIN_BACKOFF: Duration = Duration::from_millis(500);
 /// The longest wait after a step failed.
-const RETRY_LONGEST: Duration = Duration::from_secs(30);
+const MAX_BACKOFF: Duration = Duration::from_secs(30);
 /// How soon something that is on its way is looked at again.
-const SOON: Duration = Duration::from_millis(500);
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
 /// How many dependent resources one pass looks at: what takes some seconds where all are new.
-pub const LOOKS_MAX: usize = 256;
+pub const MAX_RECONCILES_PER_PASS: usize = 256;
 
 /// What a pass did.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -70,8 +70,8 @@ pub struct Reconciler {
 }
 
 /// The result of reconciling one resource.
-struct Reconciled {
-    next: Next,
+struct ReconcileResult {
+    requeue: Requeue,
     steps: usize,
     written: bool,
     /// It may come to rest: it is as declared, and its status has said so before.
@@ -85,7 +85,7 @@ impl Reconciler {
     }
 
     /// Reconciles what belongs to one Cluster, itself among it.
-    pub fn of_cluster(platform: Rc<dyn Platform>, cluster: Key) -> Self {
+    pub fn for_cluster(platform: Rc<dyn Platform>, cluster: Key) -> Self {
         Self { platform, cluster: Some(cluster), queue: Queue::default(), changes: BTreeMap::new() }
     }
 
@@ -110,66 +110,78 @@ impl Reconciler {
         Box::pin(self.pass(now, Some(keys)))
     }
 
-    async fn pass(&mut self, now: Now, named: Option<&BTreeSet<Key>>) -> Pass {
-        let all = self.platform.resources();
-        let listed = all.snapshot(self.cluster.as_ref());
-        self.queue.update(&listed);
-        for key in named.into_iter().flatten() {
+    async fn pass(&mut self, now: Now, triggered: Option<&BTreeSet<Key>>) -> Pass {
+        let resources = self.platform.resources();
+        let snapshot = resources.snapshot(self.cluster.as_ref());
+        self.queue.update(&snapshot);
+        for key in triggered.into_iter().flatten() {
             self.queue.wake(key, Duration::ZERO);
         }
         let mut pass = Pass::default();
         let limits = self.platform.limits();
         for (key, mut schedule) in self.queue.take_parents(now.tick) {
-            let result = self.reconcile(&listed[&key], &all, None, &mut schedule, now).await;
-            self.note(key, schedule, &result, now, &mut pass);
+            let result =
+                self.reconcile(&snapshot[&key], &resources, None, &mut schedule, now).await;
+            self.record(key, schedule, &result, now, &mut pass);
         }
         // Each Cluster is asked once, after its own look.
-        let seen = self.see(self.queue.clusters_due(now.tick, LOOKS_MAX), &all, now).await;
-        let others = self.queue.take_dependents(now.tick, LOOKS_MAX);
+        let parents = self
+            .observe_parents(
+                self.queue.clusters_due(now.tick, MAX_RECONCILES_PER_PASS),
+                &resources,
+                now,
+            )
+            .await;
+        let dependents = self.queue.take_dependents(now.tick, MAX_RECONCILES_PER_PASS);
         pass.left = self.queue.backlog(now.tick);
-        let looks = others.into_iter().map(|(key, mut schedule)| {
-            let resource = &listed[&key];
+        let reconciles = dependents.into_iter().map(|(key, mut schedule)| {
+            let resource = &snapshot[&key];
             let cluster = resource.cluster_key();
-            let (this, all, told) = (&*self, &all, seen.get(&cluster));
+            let (this, resources, cached) = (&*self, &resources, parents.get(&cluster));
             async move {
-                let seen = told.map(|it| it.borrow().clone());
-                let result = this.reconcile(resource, all, seen.as_ref(), &mut schedule, now).await;
+                let parents = cached.map(|it| it.borrow().clone());
+                let result =
+                    this.reconcile(resource, resources, parents.as_ref(), &mut schedule, now).await;
                 // Brokers that have gone meanwhile would have each of thousands wait for an answer.
-                if result.next == Next::Retry
-                    && let Some(told) = told.filter(|it| it.borrow().1.is_some())
+                if result.requeue == Requeue::Retry
+                    && let Some(cached) = cached.filter(|it| it.borrow().1.is_some())
                 {
-                    let again = kinds::observe_parent(&cluster, all, this.platform.as_ref()).await;
-                    *told.borrow_mut() = again;
+                    let refreshed =
+                        kinds::observe_parent(&cluster, resources, this.platform.as_ref()).await;
+                    *cached.borrow_mut() = refreshed;
                 }
                 (key, schedule, result)
             }
         });
-        let looked: Vec<(Key, Schedule, Reconciled)> =
-            futures_util::stream::iter(looks).buffer_unordered(limits.side_by_side).collect().await;
-        for (key, schedule, result) in looked {
-            self.note(key, schedule, &result, now, &mut pass);
+        let results: Vec<(Key, Schedule, ReconcileResult)> = futures_util::stream::iter(reconciles)
+            .buffer_unordered(limits.max_concurrent_reconciles)
+            .collect()
+            .await;
+        for (key, schedule, result) in results {
+            self.record(key, schedule, &result, now, &mut pass);
         }
         let due = self.queue.next_due().map(|due| due.saturating_sub(now.tick));
-        pass.next = due.unwrap_or(limits.resync_every).min(limits.resync_every);
+        pass.next = due.unwrap_or(limits.resync_period).min(limits.resync_period);
         pass
     }
 
     /// Asks how these Clusters are, and what has changed there.
-    async fn see(
+    async fn observe_parents(
         &mut self,
         clusters: BTreeSet<Key>,
-        all: &Resources,
+        resources: &Resources,
         now: Now,
     ) -> BTreeMap<Key, RefCell<ParentState>> {
-        let mut seen = BTreeMap::new();
+        let mut parents = BTreeMap::new();
         for cluster in clusters {
-            let (state, admin) = kinds::observe_parent(&cluster, all, self.platform.as_ref()).await;
+            let (state, admin) =
+                kinds::observe_parent(&cluster, resources, self.platform.as_ref()).await;
             let changes = self.changes.entry(cluster.clone()).or_default();
             changes.refresh(admin.as_deref(), now).await;
-            self.queue.apply(&cluster, changes, now.tick, self.platform.limits().resync_every);
-            seen.insert(cluster, RefCell::new((state, admin)));
+            self.queue.apply(&cluster, changes, now.tick, self.platform.limits().resync_period);
+            parents.insert(cluster, RefCell::new((state, admin)));
         }
-        seen
+        parents
     }
 
     /// Whether what a resource is about may have changed, by what its brokers have said last.
@@ -177,55 +189,62 @@ impl Reconciler {
         self.changes.get(&resource.cluster_key()).is_none_or(|changes| changes.may_affect(resource))
     }
 
-    fn note(
+    fn record(
         &mut self,
         key: Key,
         mut schedule: Schedule,
-        result: &Reconciled,
+        result: &ReconcileResult,
         now: Now,
         pass: &mut Pass,
     ) {
         pass.looked_at += 1;
         pass.steps += result.steps;
         pass.written += usize::from(result.written);
-        schedule.failures = if result.next == Next::Retry { schedule.failures + 1 } else { 0 };
-        let resync = self.platform.limits().resync_every;
-        schedule.due = now.tick + wait(result.next, schedule.failures, resync);
-        self.queue.put(key, schedule);
+        schedule.failures =
+            if result.requeue == Requeue::Retry { schedule.failures + 1 } else { 0 };
+        let resync = self.platform.limits().resync_period;
+        schedule.due = now.tick + requeue_after(result.requeue, schedule.failures, resync);
+        self.queue.insert(key, schedule);
     }
 
     async fn reconcile(
         &self,
         resource: &Rc<Resource>,
-        all: &Resources,
-        seen: Option<&ParentState>,
+        resources: &Resources,
+        parent: Option<&ParentState>,
         schedule: &mut Schedule,
         now: Now,
-    ) -> Reconciled {
+    ) -> ReconcileResult {
         let key = resource.key();
-        self.platform.look_began(&key);
-        let result =
-            kinds::reconcile(self.platform.as_ref(), resource, all, seen, &mut schedule.state, now)
-                .await;
+        self.platform.reconcile_started(&key);
+        let result = kinds::reconcile(
+            self.platform.as_ref(),
+            resource,
+            resources,
+            parent,
+            &mut schedule.state,
+            now,
+        )
+        .await;
         // Reconcile once more after a change: the broker that responded may not have applied it yet.
-        schedule.at_rest =
+        schedule.idle_as =
             (result.is_idle && !self.has_changes(resource)).then(|| Rc::clone(resource));
-        self.platform.look_ended(&key, result.next);
+        self.platform.reconcile_finished(&key, result.requeue);
         result
     }
 }
 
-impl Reconciled {
-    const RETRY: Self = Self { next: Next::Retry, steps: 0, written: false, is_idle: false };
+impl ReconcileResult {
+    const RETRY: Self = Self { requeue: Requeue::Retry, steps: 0, written: false, is_idle: false };
 }
 
-fn wait(next: Next, failures: u32, resync: Duration) -> Duration {
-    match next {
-        Next::Settled => resync,
-        Next::Soon => SOON.min(resync),
-        Next::Retry => {
+fn requeue_after(requeue: Requeue, failures: u32, resync: Duration) -> Duration {
+    match requeue {
+        Requeue::Settled => resync,
+        Requeue::Soon => PROGRESS_INTERVAL.min(resync),
+        Requeue::Retry => {
             let doublings = failures.saturating_sub(1).min(6);
-            (RETRY_FIRST * 2u32.pow(doublings)).min(RETRY_LONGEST)
+            (MIN_BACKOFF * 2u32.pow(doublings)).min(MAX_BACKOFF)
         }
     }
 }

@@ -17,12 +17,12 @@ pub(super) struct Schedule {
     pub(super) failures: u32,
     pub(super) state: ResourceState,
     /// What the resource was when it came to rest, if it has.
-    pub(super) at_rest: Option<Rc<Resource>>,
+    pub(super) idle_as: Option<Rc<Resource>>,
 }
 
 /// The resources of one Cluster that are at rest.
 #[derive(Default)]
-struct Resting {
+struct IdleResources {
     /// When to ask the brokers for changes.
     due: Duration,
     /// By [`kinds::subjects`].
@@ -32,29 +32,29 @@ struct Resting {
 /// Each key of `schedules` is in exactly one of `parents`, `dependents` and `resting`.
 #[derive(Default)]
 pub(super) struct Queue {
-    listed: ResourceMap,
+    resources: ResourceMap,
     schedules: BTreeMap<Key, Schedule>,
     parents: BTreeSet<(Duration, Key)>,
     dependents: BTreeSet<(Duration, Key)>,
     /// By Cluster.
-    resting: BTreeMap<Key, Resting>,
+    idle: BTreeMap<Key, IdleResources>,
     /// Resources that are being reconciled, or were when a pass was cancelled.
-    taken: BTreeSet<Key>,
+    processing: BTreeSet<Key>,
 }
 
 impl Queue {
     /// Queues new resources and those that changed at rest, and forgets deleted ones.
-    pub(super) fn update(&mut self, listed: &ResourceMap) {
-        for key in std::mem::take(&mut self.taken) {
-            self.put(key, Schedule::default());
+    pub(super) fn update(&mut self, resources: &ResourceMap) {
+        for key in std::mem::take(&mut self.processing) {
+            self.insert(key, Schedule::default());
         }
-        let before = std::mem::replace(&mut self.listed, listed.clone());
-        for change in before.diff(listed) {
+        let before = std::mem::replace(&mut self.resources, resources.clone());
+        for change in before.diff(resources) {
             match change {
-                DiffItem::Add(key, _) => self.put(key.clone(), Schedule::default()),
+                DiffItem::Add(key, _) => self.insert(key.clone(), Schedule::default()),
                 DiffItem::Remove(key, _) => drop(self.remove(key)),
                 DiffItem::Update { new: (key, _), .. } => {
-                    if self.schedules.get(key).is_some_and(|it| it.at_rest.is_some()) {
+                    if self.schedules.get(key).is_some_and(|it| it.idle_as.is_some()) {
                         self.wake(key, Duration::ZERO);
                     }
                 }
@@ -65,13 +65,13 @@ impl Queue {
     /// Sets the time at which a resource is due, and ends its rest.
     pub(super) fn wake(&mut self, key: &Key, due: Duration) {
         if let Some(schedule) = self.remove(key) {
-            self.put(key.clone(), Schedule { due, at_rest: None, ..schedule });
+            self.insert(key.clone(), Schedule { due, idle_as: None, ..schedule });
         }
     }
 
     /// Makes every resource due. Those that already were stay ahead.
     pub(super) fn wake_all(&mut self, now: Duration) {
-        let later = self.schedules.iter().filter(|(_, it)| it.due > now || it.at_rest.is_some());
+        let later = self.schedules.iter().filter(|(_, it)| it.due > now || it.idle_as.is_some());
         for key in later.map(|(key, _)| key.clone()).collect::<Vec<_>>() {
             self.wake(&key, now);
         }
@@ -85,13 +85,13 @@ impl Queue {
         now: Duration,
         interval: Duration,
     ) {
-        let Some(resting) = self.resting.get_mut(cluster) else { return };
-        resting.due = now + interval;
+        let Some(idle) = self.idle.get_mut(cluster) else { return };
+        idle.due = now + interval;
         let affected: BTreeSet<Key> = match changes.subjects() {
             Some(subjects) => {
-                subjects.filter_map(|it| resting.by_subject.get(it)).flatten().cloned().collect()
+                subjects.filter_map(|it| idle.by_subject.get(it)).flatten().cloned().collect()
             }
-            None => resting.by_subject.values().flatten().cloned().collect(),
+            None => idle.by_subject.values().flatten().cloned().collect(),
         };
         for key in &affected {
             self.wake(key, now);
@@ -100,10 +100,10 @@ impl Queue {
 
     /// The Clusters of the first `limit` due dependents, and those that are due to be asked for changes.
     pub(super) fn clusters_due(&self, now: Duration, limit: usize) -> BTreeSet<Key> {
-        let named =
-            due(&self.dependents, now).take(limit).map(|key| self.listed[key].cluster_key());
-        let resting = self.resting.iter().filter(|(_, it)| it.due <= now);
-        named.chain(resting.map(|(cluster, _)| cluster.clone())).collect()
+        let referenced =
+            due(&self.dependents, now).take(limit).map(|key| self.resources[key].cluster_key());
+        let idle = self.idle.iter().filter(|(_, it)| it.due <= now);
+        referenced.chain(idle.map(|(cluster, _)| cluster.clone())).collect()
     }
 
     /// Takes the due parents. Return each with [`Self::put`].
@@ -124,43 +124,42 @@ impl Queue {
     /// When the next pass has work.
     pub(super) fn next_due(&self) -> Option<Duration> {
         let first = self.parents.first().into_iter().chain(self.dependents.first());
-        first.map(|(due, _)| *due).chain(self.resting.values().map(|it| it.due)).min()
+        first.map(|(due, _)| *due).chain(self.idle.values().map(|it| it.due)).min()
     }
 
     /// Adds a resource that is not in the queue.
-    pub(super) fn put(&mut self, key: Key, schedule: Schedule) {
-        self.taken.remove(&key);
-        if let Some(resource) = &schedule.at_rest {
-            let resting = self.resting.entry(resource.cluster_key()).or_default();
-            resting.due = schedule.due;
+    pub(super) fn insert(&mut self, key: Key, schedule: Schedule) {
+        self.processing.remove(&key);
+        if let Some(resource) = &schedule.idle_as {
+            let idle = self.idle.entry(resource.cluster_key()).or_default();
+            idle.due = schedule.due;
             for subject in kinds::subjects(resource) {
-                let keys =
-                    resting.by_subject.entry(subject).or_insert_with(|| Vec::with_capacity(1));
+                let keys = idle.by_subject.entry(subject).or_insert_with(|| Vec::with_capacity(1));
                 keys.push(key.clone());
             }
         } else {
-            self.order_of(&key).insert((schedule.due, key.clone()));
+            self.order_for(&key).insert((schedule.due, key.clone()));
         }
         self.schedules.insert(key, schedule);
     }
 
     fn take(&mut self, keys: Vec<Key>) -> Vec<(Key, Schedule)> {
-        self.taken.extend(keys.iter().cloned());
+        self.processing.extend(keys.iter().cloned());
         keys.into_iter().filter_map(|key| self.remove(&key).map(|it| (key, it))).collect()
     }
 
     fn remove(&mut self, key: &Key) -> Option<Schedule> {
         let schedule = self.schedules.remove(key)?;
-        match &schedule.at_rest {
-            Some(resource) => self.end_rest(key, resource),
-            None => drop(self.order_of(key).remove(&(schedule.due, key.clone()))),
+        match &schedule.idle_as {
+            Some(resource) => self.remove_idle(key, resource),
+            None => drop(self.order_for(key).remove(&(schedule.due, key.clone()))),
         }
         Some(schedule)
     }
 
-    fn end_rest(&mut self, key: &Key, resource: &Resource) {
+    fn remove_idle(&mut self, key: &Key, resource: &Resource) {
         let cluster = resource.cluster_key();
-        let Some(Resting { by_subject, .. }) = self.resting.get_mut(&cluster) else { return };
+        let Some(IdleResources { by_subject, .. }) = self.idle.get_mut(&cluster) else { return };
         for subject in kinds::subjects(resource) {
             let Some(keys) = by_subject.get_mut(&subject) else { continue };
             keys.retain(|it| it != key);
@@ -169,11 +168,11 @@ impl Queue {
             }
         }
         if by_subject.is_empty() {
-            self.resting.remove(&cluster);
+            self.idle.remove(&cluster);
         }
     }
 
-    fn order_of(&mut self, key: &Key) -> &mut BTreeSet<(Duration, Key)> {
+    fn order_for(&mut self, key: &Key) -> &mut BTreeSet<(Duration, Key)> {
         if kinds::is_parent(key) { &mut self.parents } else { &mut self.dependents }
     }
 }
@@ -197,11 +196,14 @@ mod tests {
     }
 
     /// Puts the due resources to rest, and returns their keys.
-    fn pass(queue: &mut Queue, all: &Resources) -> BTreeSet<Key> {
-        queue.update(&all.snapshot(None));
+    fn pass(queue: &mut Queue, resources: &Resources) -> BTreeSet<Key> {
+        queue.update(&resources.snapshot(None));
         let mut keys = BTreeSet::new();
         for (key, schedule) in queue.take_dependents(NOW, usize::MAX) {
-            queue.put(key.clone(), Schedule { at_rest: all.get(&key).cloned(), ..schedule });
+            queue.insert(
+                key.clone(),
+                Schedule { idle_as: resources.get(&key).cloned(), ..schedule },
+            );
             keys.insert(key);
         }
         keys
@@ -209,23 +211,25 @@ mod tests {
 
     #[test]
     fn exactly_the_changed_resources_are_due() {
-        let (mut queue, mut all) = (Queue::default(), Resources::default());
+        let (mut queue, mut resources) = (Queue::default(), Resources::default());
         let mut random = 1_usize;
         for round in 0..400 {
-            let before = all.clone();
+            let before = resources.clone();
             let mut changed = BTreeSet::new();
             for _ in 0..round % 40 {
                 random = random * 48_271 % 2_147_483_647;
                 let resource = topic(random % 1999, random.is_multiple_of(2));
                 changed.insert(resource.key());
                 match random % 3 {
-                    0 => drop(all.take(&resource.key())),
-                    _ => all.put(resource),
+                    0 => drop(resources.remove(&resource.key())),
+                    _ => resources.insert(resource),
                 }
             }
-            changed.retain(|key| all.get(key).is_some() && all.get(key) != before.get(key));
-            assert_eq!(pass(&mut queue, &all), changed, "round {round}");
-            assert_eq!(queue.schedules.len(), all.iter().count());
+            changed.retain(|key| {
+                resources.get(key).is_some() && resources.get(key) != before.get(key)
+            });
+            assert_eq!(pass(&mut queue, &resources), changed, "round {round}");
+            assert_eq!(queue.schedules.len(), resources.iter().count());
         }
         pass(&mut queue, &Resources::default());
         assert_eq!(queue.next_due(), None, "deleted resources leave nothing behind");
@@ -233,11 +237,11 @@ mod tests {
 
     #[test]
     fn a_cancelled_pass_loses_no_resource() {
-        let mut all: Resources = [topic(0, false), topic(1, false)].into_iter().collect();
+        let mut resources: Resources = [topic(0, false), topic(1, false)].into_iter().collect();
         let mut queue = Queue::default();
-        queue.update(&all.snapshot(None));
+        queue.update(&resources.snapshot(None));
         assert_eq!(queue.take_dependents(NOW, 2).len(), 2);
-        all.take(&topic(1, false).key());
-        assert_eq!(pass(&mut queue, &all), [topic(0, false).key()].into());
+        resources.remove(&topic(1, false).key());
+        assert_eq!(pass(&mut queue, &resources), [topic(0, false).key()].into());
     }
 }

@@ -8,8 +8,8 @@ use crds::{Condition, Kind, Resource, Schema, SchemaStatus};
 
 use super::kinds::ResourceState;
 use super::status::{emit_events, emit_retained, write_status};
-use super::{Next, Reconciled};
-use crate::cluster::ClusterSeen;
+use super::{ReconcileResult, Requeue};
+use crate::cluster::ClusterState;
 use crate::now::Now;
 use crate::platform::{Platform, Resources};
 use crate::schema::{self, Plan, Problem};
@@ -17,34 +17,43 @@ use crate::schema::{self, Plan, Problem};
 pub(super) async fn reconcile(
     platform: &dyn Platform,
     schema: &Schema,
-    all: &Resources,
-    seen: &ClusterSeen,
+    resources: &Resources,
+    cluster_state: &ClusterState,
     state: &mut ResourceState,
     now: Now,
-) -> Reconciled {
+) -> ReconcileResult {
     let key = crds::resource::key(Kind::Schema, &schema.metadata);
     let old = schema.status.clone().unwrap_or_default();
     let mut status =
         SchemaStatus { observed_generation: schema.metadata.generation, ..old.clone() };
-    let (reason, message) =
-        match run(platform, schema, schema::plan(schema, all, seen), &mut status, now).await {
-            Ok(()) if schema.metadata.deletion_timestamp.is_none() => {
-                (SchemaReason::InSync, String::new())
+    let (reason, message) = match run(
+        platform,
+        schema,
+        schema::plan(schema, resources, cluster_state),
+        &mut status,
+        now,
+    )
+    .await
+    {
+        Ok(()) if schema.metadata.deletion_timestamp.is_none() => {
+            (SchemaReason::InSync, String::new())
+        }
+        Ok(()) => match platform.remove_finalizer(&key).await {
+            Ok(()) => {
+                return ReconcileResult { requeue: Requeue::Settled, ..ReconcileResult::RETRY };
             }
-            Ok(()) => match platform.release(&key).await {
-                Ok(()) => return Reconciled { next: Next::Settled, ..Reconciled::RETRY },
-                Err(error) => (SchemaReason::StepFailed, error.to_string()),
-            },
-            Err(problem) => problem,
-        };
+            Err(error) => (SchemaReason::StepFailed, error.to_string()),
+        },
+        Err(problem) => problem,
+    };
     let (active, next) = match reason {
-        SchemaReason::InSync => (READY, Next::Settled),
+        SchemaReason::InSync => (READY, Requeue::Settled),
         SchemaReason::ClusterNotReady
         | SchemaReason::ReferenceNotFound
-        | SchemaReason::StepFailed => (RECONCILING, Next::Retry),
+        | SchemaReason::StepFailed => (RECONCILING, Requeue::Retry),
         // The registry may become writable without a change to any resource.
-        SchemaReason::Refused => (STALLED, Next::Retry),
-        _ => (STALLED, Next::Settled),
+        SchemaReason::Refused => (STALLED, Requeue::Retry),
+        _ => (STALLED, Requeue::Settled),
     };
     let ready = Condition {
         type_: READY.to_owned(),
@@ -61,7 +70,7 @@ pub(super) async fn reconcile(
         let new = Schema { status: Some(status), ..schema.clone() };
         written = write_status(platform, Resource::Schema(Box::new(new)), state, now).await;
     }
-    Reconciled { next, written, ..Reconciled::RETRY }
+    ReconcileResult { requeue: next, written, ..ReconcileResult::RETRY }
 }
 
 async fn run(
@@ -73,7 +82,7 @@ async fn run(
 ) -> Result<(), Problem> {
     let cluster = cluster_key(&schema.spec.cluster_ref, &schema.metadata);
     let admin = || {
-        let not_ready = |why: String| (SchemaReason::ClusterNotReady, why);
+        let not_ready = |message: String| (SchemaReason::ClusterNotReady, message);
         let security = platform
             .security()
             .ok_or_else(|| not_ready("the brokers cannot be reached".to_owned()))?;
@@ -89,8 +98,8 @@ async fn run(
         }
         Plan::SoftDelete { awaits_referrer } => {
             // A subject outlives its Cluster, as topics do.
-            let stays = platform.stays(&cluster).await;
-            if !stays.map_err(|error| (SchemaReason::StepFailed, error.to_string()))?
+            let cluster_exists = platform.cluster_exists(&cluster).await;
+            if !cluster_exists.map_err(|error| (SchemaReason::StepFailed, error.to_string()))?
                 || schema::soft_delete(&admin()?, schema).await?
             {
                 return Ok(());
@@ -107,7 +116,7 @@ async fn run(
             emit_retained(platform, cluster.clone(), message);
             Ok(())
         }
-        Plan::Release => Ok(()),
+        Plan::RemoveFinalizer => Ok(()),
     }
 }
 
@@ -115,10 +124,10 @@ async fn run(
 fn set_compatibility(
     status: &mut SchemaStatus,
     schema: &Schema,
-    (level, is_own): (String, bool),
+    (level, is_override): (String, bool),
     now: Now,
 ) {
-    if is_own && schema.spec.compatibility.is_none() {
+    if is_override && schema.spec.compatibility.is_none() {
         let condition = Condition {
             type_: CONFIG_LEFTOVER.to_owned(),
             status: true.into(),

@@ -14,7 +14,7 @@ pub(super) async fn write_status(
 ) -> bool {
     match platform.write_status(&resource).await {
         Ok(()) => {
-            state.written = Some(now.tick);
+            state.status_written_at = Some(now.tick);
             true
         }
         Err(error) => {
@@ -28,7 +28,7 @@ pub(super) async fn write_status(
 /// Emits an event when `Ready` changes its reason, and warnings for conditions that need attention.
 pub(super) fn emit_events(
     platform: &dyn Platform,
-    about: &Key,
+    regarding: &Key,
     old: &[crds::Condition],
     new: &[crds::Condition],
 ) {
@@ -38,7 +38,7 @@ pub(super) fn emit_events(
         && get(old, RECORDS_LOST) != Some(lost)
     {
         let (reason, message) = (lost.reason.clone(), lost.message.clone());
-        platform.emit(Event { about: about.clone(), is_warning: true, reason, message });
+        platform.emit(Event { regarding: regarding.clone(), is_warning: true, reason, message });
     }
     for type_ in [
         crds::topic::CONFIG_LEFTOVER,
@@ -49,7 +49,12 @@ pub(super) fn emit_events(
             && get(old, type_).is_none_or(|old| old.message != new.message)
         {
             let (reason, message) = (new.reason.clone(), new.message.clone());
-            platform.emit(Event { about: about.clone(), is_warning: true, reason, message });
+            platform.emit(Event {
+                regarding: regarding.clone(),
+                is_warning: true,
+                reason,
+                message,
+            });
         }
     }
     let Some(ready) = get(new, READY) else { return };
@@ -57,7 +62,7 @@ pub(super) fn emit_events(
         return;
     }
     platform.emit(Event {
-        about: about.clone(),
+        regarding: regarding.clone(),
         is_warning: get(new, STALLED).is_some_and(|it| it.status == ConditionStatus::True),
         reason: ready.reason.clone(),
         message: ready.message.clone(),
@@ -68,5 +73,5 @@ pub(super) fn emit_events(
 pub(super) fn emit_retained(platform: &dyn Platform, cluster: Key, message: String) {
     tracing::info!(resource = %cluster, "{message}");
     let reason = crds::topic::TopicReason::Retained.as_str().to_owned();
-    platform.emit(Event { about: cluster, is_warning: true, reason, message });
+    platform.emit(Event { regarding: cluster, is_warning: true, reason, message });
 }

@@ -9,8 +9,8 @@ use serde_json::{Value, json};
 
 use super::kinds::{ParentState, ResourceState};
 use super::status::{emit_events, write_status};
-use super::{Next, Reconciled};
-use crate::cluster::ClusterSeen;
+use super::{ReconcileResult, Requeue};
+use crate::cluster::ClusterState;
 use crate::now::Now;
 use crate::platform::{Platform, Resources};
 use crate::security::certificate::KeyPair;
@@ -36,18 +36,24 @@ pub(super) struct UserState {
 pub(super) async fn reconcile(
     platform: &dyn Platform,
     user: &User,
-    all: &Resources,
+    resources: &Resources,
     parent: Option<&ParentState>,
     state: &mut ResourceState,
     now: Now,
-) -> Reconciled {
-    const SETTLED: Reconciled = Reconciled { next: Next::Settled, ..Reconciled::RETRY };
+) -> ReconcileResult {
+    const SETTLED: ReconcileResult =
+        ReconcileResult { requeue: Requeue::Settled, ..ReconcileResult::RETRY };
     let key = crds::resource::key(Kind::User, &user.metadata);
     let cluster_key = cluster_key(&user.spec.cluster_ref, &user.metadata);
-    let cluster = all.cluster(&cluster_key).filter(|it| it.metadata.deletion_timestamp.is_none());
+    let cluster =
+        resources.cluster(&cluster_key).filter(|it| it.metadata.deletion_timestamp.is_none());
     let inputs = inputs(user, cluster);
-    let memory = state.user.get_or_insert_default();
-    if memory.in_sync.as_ref().is_some_and(|(known, until)| *known == inputs && now.tick < *until) {
+    let user_state = state.user.get_or_insert_default();
+    if user_state
+        .in_sync
+        .as_ref()
+        .is_some_and(|(last_inputs, recheck_at)| *last_inputs == inputs && now.tick < *recheck_at)
+    {
         return SETTLED;
     }
     let is_deleted = user.metadata.deletion_timestamp.is_some();
@@ -55,18 +61,18 @@ pub(super) async fn reconcile(
     let result = match cluster.zip(platform.security()) {
         Some((cluster, security)) => {
             let admin = match parent {
-                Some((ClusterSeen::NotReady(why), _)) => Err(why.clone()),
+                Some((ClusterState::NotReady(message), _)) => Err(message.clone()),
                 _ => security.admin_client(&cluster_key).map_err(|error| error.to_string()),
             };
-            let work = Work {
+            let executor = PlanExecutor {
                 credentials: Credentials { platform: security, cluster, user, now_ms: now.wall_ms },
-                admin: admin.map_err(|why| Problem::new(UserReason::ClusterNotReady, why)),
+                admin: admin.map_err(|message| Problem::new(UserReason::ClusterNotReady, message)),
                 status: &mut status,
-                memory,
+                user_state,
                 now,
             };
-            let rivals = all.rivals(&Resource::User(Box::new(user.clone())));
-            work.run(user::plan(user, cluster, rivals)).await
+            let conflicting = resources.conflicting(&Resource::User(Box::new(user.clone())));
+            executor.run(user::plan(user, cluster, conflicting)).await
         }
         None if is_deleted => match platform.security().filter(|_| status.principal.is_some()) {
             Some(security) => {
@@ -79,7 +85,7 @@ pub(super) async fn reconcile(
         }
     };
     let Problem { reason, message } = match result {
-        Ok(()) if is_deleted => match platform.release(&key).await {
+        Ok(()) if is_deleted => match platform.remove_finalizer(&key).await {
             Ok(()) => return SETTLED,
             Err(error) => error.into(),
         },
@@ -93,12 +99,13 @@ pub(super) async fn reconcile(
     status.observed_generation = user.metadata.generation;
     user::set_conditions(&mut status, reason, &message, now);
     let is_current = user.status.as_ref() == Some(&status);
-    let until = now.tick + platform.limits().resync_every * RECHECK_PERIODS;
-    memory.in_sync = (is_current && reason == UserReason::InSync).then_some((inputs, until));
+    let recheck_at = now.tick + platform.limits().resync_period * RECHECK_PERIODS;
+    user_state.in_sync =
+        (is_current && reason == UserReason::InSync).then_some((inputs, recheck_at));
     let next = match reason {
-        UserReason::Syncing => Next::Soon,
-        UserReason::StepFailed | UserReason::Forbidden => Next::Retry,
-        _ => Next::Settled,
+        UserReason::Syncing => Requeue::Soon,
+        UserReason::StepFailed | UserReason::Forbidden => Requeue::Retry,
+        _ => Requeue::Settled,
     };
     let mut written = false;
     if !is_current {
@@ -107,7 +114,7 @@ pub(super) async fn reconcile(
         let new = User { status: Some(status), ..user.clone() };
         written = write_status(platform, Resource::User(Box::new(new)), state, now).await;
     }
-    Reconciled { next, written, ..SETTLED }
+    ReconcileResult { requeue: next, written, ..SETTLED }
 }
 
 /// Everything besides time and Secrets that a User's result depends on.
@@ -120,15 +127,15 @@ fn inputs(user: &User, cluster: Option<&Cluster>) -> Value {
     json!([meta.uid, meta.generation, meta.deletion_timestamp, cluster])
 }
 
-struct Work<'a> {
+struct PlanExecutor<'a> {
     credentials: Credentials<'a>,
     admin: Result<client::Admin, Problem>,
     status: &'a mut UserStatus,
-    memory: &'a mut UserState,
+    user_state: &'a mut UserState,
     now: Now,
 }
 
-impl Work<'_> {
+impl PlanExecutor<'_> {
     async fn run(self, plan: Plan) -> Result<(), Problem> {
         match plan {
             Plan::Claim => {
@@ -137,7 +144,7 @@ impl Work<'_> {
             }
             Plan::Sync(access) => self.sync(access).await,
             Plan::Revoke(problem) => self.revoke().await.and(Err(problem)),
-            Plan::Refuse(problem) => {
+            Plan::Reject(problem) => {
                 self.status.principal = None;
                 Err(problem)
             }
@@ -150,14 +157,15 @@ impl Work<'_> {
     /// preserve withdrawn ACLs.
     async fn sync(self, access: Access) -> Result<(), Problem> {
         let Credentials { user, cluster, .. } = self.credentials;
-        let credential = self.credentials.ensure(&mut self.memory.undelivered, self.status).await;
+        let credential =
+            self.credentials.ensure(&mut self.user_state.undelivered, self.status).await;
         let admin = self.admin?;
         if !principal::is_supported(&admin).await? {
             return Err(Problem::new(UserReason::UpgradeRequired, principal::UPGRADE_REQUIRED));
         }
         let granted = brokers::set_access(&admin, cluster, user, &access).await;
         if let Some(Credential::Password(password)) = credential? {
-            brokers::set_password(&admin, user, password, &mut self.memory.password, self.now)
+            brokers::set_password(&admin, user, password, &mut self.user_state.password, self.now)
                 .await?;
         }
         granted.and(access.problem.map_or(Ok(()), Err))?;
@@ -171,7 +179,7 @@ impl Work<'_> {
         if principal::is_supported(&admin).await? {
             principal::remove(&admin, &user.into()).await?;
         }
-        *self.memory = UserState::default();
+        *self.user_state = UserState::default();
         (self.status.principal, self.status.not_after) = (None, None);
         Ok(())
     }

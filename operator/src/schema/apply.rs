@@ -17,10 +17,11 @@ pub(crate) async fn register(
     let mut references = Vec::new();
     for SchemaReference { name, subject, version } in &spec.references {
         let target = format!("/subjects/{}/versions/{}", escape(subject), version.unwrap_or(-1));
-        let found = admin.registry("GET", &target, &Value::Null).await;
-        let found =
-            found.map_err(|error| (problem(&error).0, format!("reference {name}: {error}")))?;
-        references.push(json!({"name": name, "subject": subject, "version": found["version"]}));
+        let referenced = admin.registry("GET", &target, &Value::Null).await;
+        let referenced = referenced
+            .map_err(|error| (to_problem(&error).0, format!("reference {name}: {error}")))?;
+        references
+            .push(json!({"name": name, "subject": subject, "version": referenced["version"]}));
     }
     if let Some(level) = spec.compatibility {
         let (target, level) = (
@@ -36,14 +37,14 @@ pub(crate) async fn register(
             admin
                 .registry("PUT", &target, &json!({"compatibility": level}))
                 .await
-                .map_err(|it| problem(&it))?;
+                .map_err(|it| to_problem(&it))?;
         }
     }
     let body = json!({"schemaType": spec.type_, "schema": spec.schema, "references": references});
     let registered = admin
         .registry("POST", &format!("/subjects/{subject}/versions"), &body)
         .await
-        .map_err(|it| problem(&it))?;
+        .map_err(|it| to_problem(&it))?;
     (status.subject, status.id, status.version) =
         (Some(schema.subject()), registered["id"].as_i64(), registered["version"].as_i64());
     Ok(())
@@ -55,31 +56,33 @@ pub(crate) async fn compatibility(
     schema: &Schema,
 ) -> Result<(String, bool), Problem> {
     let target = format!("/config/{}", escape(&schema.subject()));
-    let (config, is_own) = match admin.registry("GET", &target, &Value::Null).await {
+    let (config, is_override) = match admin.registry("GET", &target, &Value::Null).await {
         Ok(config) if config["compatibilityLevel"].is_string() => (Ok(config), true),
         Err(error) if !matches!(error.code(), Some(40401 | 40408)) => (Err(error), false),
         Ok(_) | Err(_) => (admin.registry("GET", "/config", &Value::Null).await, false),
     };
-    let config = config.map_err(|error| problem(&error))?;
-    Ok((config["compatibilityLevel"].as_str().unwrap_or_default().to_owned(), is_own))
+    let config = config.map_err(|error| to_problem(&error))?;
+    Ok((config["compatibilityLevel"].as_str().unwrap_or_default().to_owned(), is_override))
 }
 
 /// Returns whether the subject is gone. It stays if another schema references it.
 pub(crate) async fn soft_delete(admin: &Admin, schema: &Schema) -> Result<bool, Problem> {
     let target = format!("/subjects/{}", escape(&schema.subject()));
     let Err(error) = admin.registry("DELETE", &target, &Value::Null).await else { return Ok(true) };
-    match (error.code(), problem(&error)) {
+    match (error.code(), to_problem(&error)) {
         (Some(40401 | 40404), _) => Ok(true),
         (Some(42206), _) => Ok(false),
-        (_, (SchemaReason::Refused, why)) => Err((
+        (_, (SchemaReason::Refused, message)) => Err((
             SchemaReason::Refused,
-            format!("{why}; hint: set deletionPolicy: Retain to finish the deletion without it"),
+            format!(
+                "{message}; hint: set deletionPolicy: Retain to finish the deletion without it"
+            ),
         )),
         (_, problem) => Err(problem),
     }
 }
 
-fn problem(error: &RegistryError) -> Problem {
+fn to_problem(error: &RegistryError) -> Problem {
     let reason = match error.code() {
         Some(409) => SchemaReason::Incompatible,
         Some(40401 | 40402) => SchemaReason::ReferenceNotFound,

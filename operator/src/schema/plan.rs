@@ -5,7 +5,7 @@ use crds::registry::{SchemaDeletionPolicy, SchemaReason};
 use crds::resource::cluster_key;
 
 use super::Problem;
-use crate::cluster::ClusterSeen;
+use crate::cluster::ClusterState;
 use crate::platform::Resources;
 use crate::tenancy::DenialReason;
 
@@ -16,11 +16,15 @@ pub(crate) enum Plan {
         awaits_referrer: bool,
     },
     /// The resource is deleted, and the subject stays.
-    Release,
+    RemoveFinalizer,
 }
 
-pub(crate) fn plan(schema: &Schema, all: &Resources, seen: &ClusterSeen) -> Result<Plan, Problem> {
-    let usable = check(schema, all, seen);
+pub(crate) fn plan(
+    schema: &Schema,
+    resources: &Resources,
+    cluster_state: &ClusterState,
+) -> Result<Plan, Problem> {
+    let usable = check(schema, resources, cluster_state);
     if schema.metadata.deletion_timestamp.is_none() {
         return usable.map(|()| Plan::Register);
     }
@@ -31,7 +35,7 @@ pub(crate) fn plan(schema: &Schema, all: &Resources, seen: &ClusterSeen) -> Resu
             // A mutual reference between two subjects must not make both wait.
             let refers =
                 |from: &Schema, to: &str| from.spec.references.iter().any(|it| it.subject == to);
-            let awaits_referrer = all.schemas(&cluster).any(|it| {
+            let awaits_referrer = resources.schemas(&cluster).any(|it| {
                 is_being_deleted(it) && refers(it, &subject) && !refers(schema, &it.subject())
             });
             Ok(Plan::SoftDelete { awaits_referrer })
@@ -39,18 +43,22 @@ pub(crate) fn plan(schema: &Schema, all: &Resources, seen: &ClusterSeen) -> Resu
         Err(problem @ (SchemaReason::ClusterNotReady, _)) if is_being_deleted(schema) => {
             Err(problem)
         }
-        _ => Ok(Plan::Release),
+        _ => Ok(Plan::RemoveFinalizer),
     }
 }
 
 /// Whether the resource may change its subject now.
-fn check(schema: &Schema, all: &Resources, seen: &ClusterSeen) -> Result<(), Problem> {
+fn check(
+    schema: &Schema,
+    resources: &Resources,
+    cluster_state: &ClusterState,
+) -> Result<(), Problem> {
     let key = cluster_key(&schema.spec.cluster_ref, &schema.metadata);
-    match (seen, all.cluster(&key)) {
-        (ClusterSeen::NotFound, _) | (_, None) => {
+    match (cluster_state, resources.cluster(&key)) {
+        (ClusterState::NotFound, _) | (_, None) => {
             Err((SchemaReason::ClusterNotFound, format!("{key} does not exist")))
         }
-        (ClusterSeen::Denied(denial), _) => {
+        (ClusterState::Denied(denial), _) => {
             let reason = match denial.reason {
                 DenialReason::NamespaceNotAllowed => SchemaReason::NamespaceNotAllowed,
                 DenialReason::GrantExceeded => SchemaReason::GrantExceeded,
@@ -62,8 +70,10 @@ fn check(schema: &Schema, all: &Resources, seen: &ClusterSeen) -> Result<(), Pro
             SchemaReason::RegistryDisabled,
             format!("{key} has no registry; hint: set spec.schemaRegistry: {{}}"),
         )),
-        (ClusterSeen::NotReady(why), _) => Err((SchemaReason::ClusterNotReady, why.clone())),
-        (ClusterSeen::Ready { .. }, Some(_)) => Ok(()),
+        (ClusterState::NotReady(message), _) => {
+            Err((SchemaReason::ClusterNotReady, message.clone()))
+        }
+        (ClusterState::Ready { .. }, Some(_)) => Ok(()),
     }
 }
 

@@ -58,8 +58,12 @@ impl BrokerTls {
             Some(current) => Ok(current.clone()),
             None => ca.issue(common_name, names, days, now_ms),
         };
-        let trusted = |of: &Authority| {
-            of.trusted().iter().map(|it| (it.sha256.clone(), it.certificate.clone())).collect()
+        let trusted = |authority: &Authority| {
+            authority
+                .trusted()
+                .iter()
+                .map(|it| (it.sha256.clone(), it.certificate.clone()))
+                .collect()
         };
         Ok(Self {
             internal: stored.map(|it| it.internal).unwrap_or_default(),
@@ -99,7 +103,7 @@ impl BrokerTls {
         if self.internal < InternalPhase::Connecting {
             return BTreeMap::new();
         }
-        owned([
+        to_data([
             ("security.protocol", "SSL".to_owned()),
             ("ssl.truststore.type", "PEM".to_owned()),
             ("ssl.truststore.certificates", self.cluster_cas.values().cloned().collect()),
@@ -111,7 +115,7 @@ impl BrokerTls {
     }
 
     pub(super) fn files(&self) -> Data {
-        owned([
+        to_data([
             (settings::INTERNAL_KEYSTORE, self.broker.keystore()),
             (settings::LISTENER_KEYSTORE, self.listener.keystore()),
             (settings::CLUSTER_CAS, self.cluster_cas.values().cloned().collect()),
@@ -123,6 +127,6 @@ impl BrokerTls {
     }
 }
 
-fn owned<const N: usize>(entries: [(&str, String); N]) -> Data {
+fn to_data<const N: usize>(entries: [(&str, String); N]) -> Data {
     entries.into_iter().map(|(key, value)| (key.to_owned(), value)).collect()
 }

@@ -43,8 +43,8 @@ impl KeyPair {
     pub(crate) fn generate_ca(role: &str, days: i32, now_ms: i64) -> Result<Self, PlatformError> {
         let validity = validity(now_ms, now_ms + i64::from(days) * DAY_MS);
         let identity =
-            ca::create(&format!("klamm {role} CA {now_ms}"), validity).map_err(failed)?;
-        Self::parse(identity, now_ms).map_err(failed)
+            ca::create(&format!("klamm {role} CA {now_ms}"), validity).map_err(issue_error)?;
+        Self::parse(identity, now_ms).map_err(issue_error)
     }
 
     /// Reads a CA in cert-manager's layout, and checks that it can sign.
@@ -83,13 +83,13 @@ impl KeyPair {
         let not_after_ms = self.not_after_ms.min(now_ms + i64::from(days) * DAY_MS);
         let ca = Identity { certificate: self.certificate.clone(), key: self.key.clone() };
         let hosts: Vec<String> = names.iter().cloned().collect();
-        let identity =
-            ca::issue(&ca, common_name, &hosts, validity(now_ms, not_after_ms)).map_err(failed)?;
+        let identity = ca::issue(&ca, common_name, &hosts, validity(now_ms, not_after_ms))
+            .map_err(issue_error)?;
         Ok(Self {
             chain: if self.chain.is_empty() { String::new() } else { self.full_chain() },
             issuer: self.sha256.clone(),
             names: names.clone(),
-            ..Self::parse(identity, now_ms).map_err(failed)?
+            ..Self::parse(identity, now_ms).map_err(issue_error)?
         })
     }
 
@@ -133,6 +133,6 @@ fn validity(now_ms: i64, not_after_ms: i64) -> Validity {
     Validity { not_before_ms: now_ms.min(not_after_ms) - BACKDATE_MS, not_after_ms }
 }
 
-fn failed(error: impl fmt::Display) -> PlatformError {
+fn issue_error(error: impl fmt::Display) -> PlatformError {
     PlatformError::Invalid(format!("cannot issue a certificate: {error}"))
 }

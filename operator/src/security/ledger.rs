@@ -73,11 +73,11 @@ impl Ledger {
     }
 
     /// Adds the entries of `other` that are known here or whose issuer `is_wanted` accepts. A revocation in either wins.
-    pub(super) fn merge(&mut self, other: &Self, is_wanted: impl Fn(&str) -> bool) {
+    pub(super) fn merge(&mut self, other: &Self, accepts_issuer: impl Fn(&str) -> bool) {
         for (sha256, entry) in &other.0 {
             match self.0.get_mut(sha256) {
-                Some(known) => known.revoked |= entry.revoked,
-                None if is_wanted(&entry.issuer) => {
+                Some(existing) => existing.revoked |= entry.revoked,
+                None if accepts_issuer(&entry.issuer) => {
                     self.0.insert(sha256.clone(), entry.clone());
                 }
                 None => {}

@@ -10,7 +10,7 @@ use std::rc::Rc;
 use crds::{Cluster, Key};
 
 use crate::kafka::AdminError;
-use crate::platform_error::Working;
+use crate::platform_error::PlatformFuture;
 
 pub(crate) mod authority;
 mod broker_tls;
@@ -43,13 +43,17 @@ pub trait SecurityPlatform {
         &'a self,
         namespace: &'a str,
         name: &'a str,
-    ) -> Working<'a, Option<Rc<Secret>>>;
+    ) -> PlatformFuture<'a, Option<Rc<Secret>>>;
 
     /// Drops a Secret from the cache.
     fn forget_secret(&self, _namespace: &str, _name: &str) {}
 
     /// Writes a Secret, unless the stored one differs from `previous`.
-    fn write_secret<'a>(&'a self, secret: Secret, previous: Option<&'a Secret>) -> Working<'a, ()>;
+    fn write_secret<'a>(
+        &'a self,
+        secret: Secret,
+        previous: Option<&'a Secret>,
+    ) -> PlatformFuture<'a, ()>;
 
     /// Where a Secret's files are, if they need no mount.
     fn secret_directory(&self, _namespace: &str, _name: &str) -> Option<String> {
@@ -69,13 +73,17 @@ pub trait SecurityPlatform {
     fn deployment(&self, cluster: &Cluster) -> Deployment;
 
     /// Asks the brokers what they have loaded.
-    fn reports<'a>(&'a self, cluster: &'a Cluster) -> Working<'a, Reports>;
+    fn reports<'a>(&'a self, cluster: &'a Cluster) -> PlatformFuture<'a, Reports>;
 
     /// Sets what brokers are configured from, and how the operator connects to them.
-    fn activate(&self, cluster: &Cluster, active: Active);
+    fn activate(&self, cluster: &Cluster, active: ActiveSecurity);
 
     /// Makes this version of the brokers' Secret visible to running brokers without delay.
-    fn refresh_mounts<'a>(&'a self, cluster: &'a Cluster, version: &'a str) -> Working<'a, ()>;
+    fn refresh_mounts<'a>(
+        &'a self,
+        cluster: &'a Cluster,
+        version: &'a str,
+    ) -> PlatformFuture<'a, ()>;
 
     /// A client with super user rights.
     ///
@@ -105,7 +113,7 @@ pub struct Deployment {
 
 /// The security configuration that is in effect.
 #[derive(Clone, Debug, Default)]
-pub struct Active {
+pub struct ActiveSecurity {
     /// The content of the brokers' Secret; `None` if the Cluster uses none.
     pub tls: Option<Rc<BrokerTls>>,
     /// Why brokers must not be created or reconfigured now.

@@ -48,7 +48,7 @@ pub(crate) async fn remove(admin: &Admin, user: &Identity) -> Result<(), client:
             admin.delete_credential(&user.username, hash).await?;
         }
     }
-    if let Err(error) = admin.delete_acls(&[of_principal(user)]).await
+    if let Err(error) = admin.delete_acls(&[principal_filter(user)]).await
         && !is_disabled(&error)
     {
         return Err(error);
@@ -56,7 +56,7 @@ pub(crate) async fn remove(admin: &Admin, user: &Identity) -> Result<(), client:
     admin.alter_quotas(&quota_entity(user), &QUOTA_KEYS.map(|key| (key, None))).await
 }
 
-pub(crate) fn of_principal(user: &Identity) -> AclFilter {
+pub(crate) fn principal_filter(user: &Identity) -> AclFilter {
     AclFilter { principal: Some(format!("User:{}", user.principal_name)), ..AclFilter::default() }
 }
 

@@ -15,7 +15,8 @@ use super::certificate::{DAY_MS, KeyPair};
 use super::revocations::Revocations;
 use super::secret::{self, OwnedSecret};
 use super::{
-    Active, BrokerReport, BrokerTls, Deployment, ReportError, Reports, SecurityPlatform, settings,
+    ActiveSecurity, BrokerReport, BrokerTls, Deployment, ReportError, Reports, SecurityPlatform,
+    settings,
 };
 use crate::now::rfc3339;
 use crate::platform_error::PlatformError;
@@ -48,10 +49,10 @@ pub(crate) async fn reconcile(
     deployment
         .listener_names
         .extend(cluster.spec.listeners.iter().flat_map(|it| it.alternative_names.clone()));
-    let wants_tls = cluster.spec.wants_internal_tls().or(deployment.default_tls);
+    let wants_tls = cluster.spec.desired_internal_tls().or(deployment.default_tls);
     let has_tls = deployment.has_internal_tls || status.internal != InternalPhase::Plaintext;
     if !has_tls && wants_tls != Some(true) && !cluster.spec.has_secured_listener() {
-        platform.activate(cluster, Active::default());
+        platform.activate(cluster, ActiveSecurity::default());
         return Outcome::default();
     }
     let key = crds::resource::key(Kind::Cluster, &cluster.metadata);
@@ -155,7 +156,7 @@ impl<'a> Pass<'a> {
     }
 
     async fn secret(&self, name: String) -> Result<OwnedSecret<'a>, PlatformError> {
-        OwnedSecret::of_cluster(self.platform, self.cluster, name).await
+        OwnedSecret::for_cluster(self.platform, self.cluster, name).await
     }
 
     fn activate(&mut self, tls: Option<&BrokerTls>, blocker: Option<&PlatformError>) {
@@ -166,13 +167,14 @@ impl<'a> Pass<'a> {
             self.outcome.status.internal = tls.internal;
             self.outcome.status.authorization = tls.authorizer == Authorizer::Enforced;
         }
-        self.platform.activate(self.cluster, Active { tls: tls.cloned().map(Rc::new), blocked });
+        self.platform
+            .activate(self.cluster, ActiveSecurity { tls: tls.cloned().map(Rc::new), blocked });
     }
 
     /// A pod would not start without the Secrets that its listeners refer to.
     async fn check_referenced_secrets(&self) -> Result<(), PlatformError> {
         for (name, keys) in settings::referenced_secrets(&self.cluster.spec) {
-            let secret = secret::referenced(self.platform, &self.key.namespace, name).await?;
+            let secret = secret::read_referenced(self.platform, &self.key.namespace, name).await?;
             for key in keys {
                 let value = secret.require(key)?;
                 if key.ends_with(".crt")
@@ -259,12 +261,13 @@ impl<'a> Pass<'a> {
         other: Option<&Authority>,
     ) -> Result<Option<KeyPair>, PlatformError> {
         let Some(name) = &spec.secret_name else { return Ok(None) };
-        let secret = secret::referenced(self.platform, &self.key.namespace, name).await?;
+        let secret = secret::read_referenced(self.platform, &self.key.namespace, name).await?;
         let ca = KeyPair::import_ca(&secret, self.now_ms)?;
-        let is_above = |upper: &KeyPair, lower: &KeyPair| {
-            lower.full_chain().contains(upper.certificate.trim())
+        let is_ancestor = |ancestor: &KeyPair, descendant: &KeyPair| {
+            descendant.full_chain().contains(ancestor.certificate.trim())
         };
-        let is_related = |it: &KeyPair| it.key == ca.key || is_above(it, &ca) || is_above(&ca, it);
+        let is_related =
+            |it: &KeyPair| it.key == ca.key || is_ancestor(it, &ca) || is_ancestor(&ca, it);
         if other.into_iter().flat_map(Authority::trusted).any(is_related) {
             return Err(secret.invalid(
                 "the cluster CA and the client CA must differ, and neither may sign the other: \
@@ -283,23 +286,23 @@ impl<'a> Pass<'a> {
         let listeners = &self.cluster.spec.listeners;
         // Applications must trust a new cluster CA before it signs.
         let is_used = listeners.iter().any(|it| it.tls && it.certificate_secret_name.is_none());
-        let awaited = self.outdated_user(|user| {
-            let known = user.status.as_ref().and_then(|it| it.cluster_ca.as_ref());
-            known.is_some_and(|it| *it != cluster_ca.state.newest().sha256)
+        let wait_reason = self.outdated_user(|user| {
+            let trusted_ca = user.status.as_ref().and_then(|it| it.cluster_ca.as_ref());
+            trusted_ca.is_some_and(|it| *it != cluster_ca.state.newest().sha256)
         });
-        self.replace_ca(cluster_ca, tls, AuthorityPhase::Trusting, is_used, awaited).await?;
+        self.replace_ca(cluster_ca, tls, AuthorityPhase::Trusting, is_used, wait_reason).await?;
 
         // They must load their new certificates before the old client CA is dropped.
         let is_used =
             listeners.iter().any(|it| it.authentication_type() == Some(AuthenticationType::Tls));
         let state = &client_ca.state;
-        let awaited = self.outdated_user(|user| {
+        let wait_reason = self.outdated_user(|user| {
             state.phase() == AuthorityPhase::Reissuing
                 && user.spec.authentication.type_ == CredentialType::Tls
                 && !state.ledger.has_certificate(&user.username(), &state.signer.sha256)
         });
 
-        self.replace_ca(client_ca, tls, AuthorityPhase::Reissuing, is_used, awaited).await
+        self.replace_ca(client_ca, tls, AuthorityPhase::Reissuing, is_used, wait_reason).await
     }
 
     /// A User that has a problem of its own holds up no replacement.
@@ -312,9 +315,9 @@ impl<'a> Pass<'a> {
         };
         let is_healthy =
             |user: &User| healthy.iter().any(|it| ready_reason(user) == Some(it.as_str()));
-        let found =
+        let user =
             self.users.iter().find(|it| has_secret(it) && is_healthy(it) && is_outdated(it))?;
-        Some(format!("waiting to update the Secret of {}", found.principal()))
+        Some(format!("waiting to update the Secret of {}", user.principal()))
     }
 
     async fn replace_ca(
@@ -323,7 +326,7 @@ impl<'a> Pass<'a> {
         tls: &BrokerTls,
         overlap_phase: AuthorityPhase,
         is_used: bool,
-        awaited: Option<String>,
+        wait_reason: Option<String>,
     ) -> Result<(), PlatformError> {
         let phase = ca.state.phase();
         if phase == AuthorityPhase::Stable {
@@ -337,8 +340,8 @@ impl<'a> Pass<'a> {
         // Once the old CA has expired there are no connections to protect, and brokers may be unable to start.
         if self.now_ms < ca.state.oldest().not_after_ms {
             let Some(end_ms) = end_ms else {
-                ca.state.distributed_ms = awaited.is_none().then_some(self.now_ms);
-                self.note_progress(&title, awaited);
+                ca.state.distributed_ms = wait_reason.is_none().then_some(self.now_ms);
+                self.record_progress(&title, wait_reason);
                 self.outcome.has_written |= ca.secret.save(&ca.state, ca.state.files()).await?;
                 return Ok(());
             };
@@ -351,12 +354,12 @@ impl<'a> Pass<'a> {
             }
             let waiting = self.lagging_broker(tls).await?;
             if waiting.is_some() || self.now_ms < end_ms {
-                self.note_progress(&title, waiting);
+                self.record_progress(&title, waiting);
                 return Ok(());
             }
         }
         ca.state.advance();
-        self.note_progress(&title, None);
+        self.record_progress(&title, None);
         self.outcome.has_written |= ca.secret.save(&ca.state, ca.state.files()).await?;
         Ok(())
     }
@@ -385,15 +388,15 @@ impl<'a> Pass<'a> {
                     Ok(report) => !report.uses_plaintext(),
                     Err(error) => matches!(error, ReportError::Failed(_)),
                 };
-                let found = self.reports().await?.iter().find(|(_, it)| may_use_tls(it));
+                let tls_broker = self.reports().await?.iter().find(|(_, it)| may_use_tls(it));
                 (
                     Plaintext,
-                    found.map(|(pod, _)| format!("waiting for {pod} to connect in plaintext")),
+                    tls_broker.map(|(pod, _)| format!("waiting for {pod} to connect in plaintext")),
                 )
             }
         };
         let phase = if waiting.is_some() { tls.internal } else { next };
-        self.note_progress(
+        self.record_progress(
             if wants_tls { "enabling internal TLS" } else { "disabling internal TLS" },
             waiting,
         );
@@ -412,9 +415,9 @@ impl<'a> Pass<'a> {
             return Ok(tls.authorizer);
         }
         let (next, waiting) = if tls.authorizer == Authorizer::Configured {
-            let lag =
+            let pending_reason =
                 |it: &BrokerReport| (!it.authorization).then_some("it has not been restarted");
-            (Authorizer::Enforced, first_lag(self.reports().await?, lag))
+            (Authorizer::Enforced, first_pending_broker(self.reports().await?, pending_reason))
         } else {
             // Running clients would be denied if their ACLs did not exist yet.
             let is_supported = match self.platform.admin_client(&self.key) {
@@ -429,16 +432,16 @@ impl<'a> Pass<'a> {
                     .push(format!("{TITLE}: {}", super::principal::UPGRADE_REQUIRED));
                 return Ok(tls.authorizer);
             }
-            let awaited = self.users.iter().find(|user| is_awaited(user));
-            let awaited = awaited.map(|it| format!("waiting for the ACLs of {}", it.principal()));
-            (Authorizer::Configured, is_supported.err().or(awaited))
+            let pending = self.users.iter().find(|user| has_pending_acls(user));
+            let pending = pending.map(|it| format!("waiting for the ACLs of {}", it.principal()));
+            (Authorizer::Configured, is_supported.err().or(pending))
         };
         let step = if waiting.is_some() { tls.authorizer } else { next };
-        self.note_progress(TITLE, waiting);
+        self.record_progress(TITLE, waiting);
         Ok(step)
     }
 
-    fn note_progress(&mut self, title: &str, waiting: Option<String>) {
+    fn record_progress(&mut self, title: &str, waiting: Option<String>) {
         self.outcome
             .progress
             .push(waiting.map_or_else(|| title.to_owned(), |it| format!("{title}: {it}")));
@@ -453,16 +456,16 @@ impl<'a> Pass<'a> {
 
     async fn lagging_broker(&mut self, tls: &BrokerTls) -> Result<Option<String>, PlatformError> {
         let spec = &self.cluster.spec;
-        Ok(first_lag(self.reports().await?, |report| report.lag(tls, spec)))
+        Ok(first_pending_broker(self.reports().await?, |report| report.stale_reason(tls, spec)))
     }
 }
 
-fn first_lag(
+fn first_pending_broker(
     reports: &Reports,
-    lag: impl Fn(&BrokerReport) -> Option<&'static str>,
+    pending_reason: impl Fn(&BrokerReport) -> Option<&'static str>,
 ) -> Option<String> {
     reports.iter().find_map(|(pod, report)| match report {
-        Ok(report) => lag(report).map(|why| format!("waiting for {pod}: {why}")),
+        Ok(report) => pending_reason(report).map(|reason| format!("waiting for {pod}: {reason}")),
         Err(error) => Some(format!("waiting for {pod}: {error}")),
     })
 }
@@ -472,7 +475,7 @@ fn ready_reason(user: &User) -> Option<&str> {
 }
 
 /// Whether a User's ACLs are about to be created. Other namespaces get no access before authorization is enforced.
-fn is_awaited(user: &User) -> bool {
+fn has_pending_acls(user: &User) -> bool {
     let pending = [UserReason::Syncing, UserReason::ClusterNotReady, UserReason::UpgradeRequired];
     let is_observed =
         user.status.as_ref().is_some_and(|it| it.observed_generation == user.metadata.generation);

@@ -66,7 +66,7 @@ impl BrokerReport {
     }
 
     /// In what way the broker is behind its Secret, if it is.
-    pub(super) fn lag(&self, tls: &BrokerTls, spec: &ClusterSpec) -> Option<&'static str> {
+    pub(super) fn stale_reason(&self, tls: &BrokerTls, spec: &ClusterSpec) -> Option<&'static str> {
         let mut is_loaded = true;
         if tls.has_internal_tls() {
             let Some(internal) = self.tls_listener("INTERNAL") else {

@@ -42,7 +42,7 @@ impl<'a> Revocations<'a> {
         cluster: &Cluster,
     ) -> Result<Self, PlatformError> {
         let secret =
-            OwnedSecret::of_cluster(platform, cluster, secret_name(&cluster.name_any())).await?;
+            OwnedSecret::for_cluster(platform, cluster, secret_name(&cluster.name_any())).await?;
         let storage = &cluster.spec.storage;
         Ok(Self {
             state: secret.state()?.unwrap_or_default(),
@@ -87,8 +87,8 @@ impl<'a> Revocations<'a> {
                 Ok(admin) => principal::remove(&admin, deleted).await.map_err(|it| it.to_string()),
                 Err(error) => Err(error.to_string()),
             };
-            if let Err(why) = removed {
-                return Some(format!("revoking the deleted user {}: {why}", deleted.username));
+            if let Err(error) = removed {
+                return Some(format!("revoking the deleted user {}: {error}", deleted.username));
             }
             self.state.deleted_users.pop();
         }
@@ -116,10 +116,10 @@ pub(crate) async fn defer(
         Err(PlatformError::Forbidden(_)) => None,
         other => other?,
     };
-    let has_outlived = |owner: &super::Owner| {
+    let is_detached = |owner: &super::Owner| {
         owner.kind == Kind::Cluster.as_str() && owner.name == cluster.name && owner.uid.is_none()
     };
-    let Some(stored) = stored.filter(|it| it.owner.as_ref().is_some_and(has_outlived)) else {
+    let Some(stored) = stored.filter(|it| it.owner.as_ref().is_some_and(is_detached)) else {
         return Ok(());
     };
     let mut secret = OwnedSecret::orphan(platform, stored);

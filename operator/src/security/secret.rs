@@ -59,7 +59,7 @@ impl Secret {
 }
 
 /// Reads a Secret that a spec refers to.
-pub(crate) async fn referenced(
+pub(crate) async fn read_referenced(
     platform: &dyn SecurityPlatform,
     namespace: &str,
     name: &str,
@@ -81,7 +81,7 @@ pub(crate) struct OwnedSecret<'a> {
 }
 
 impl<'a> OwnedSecret<'a> {
-    pub(crate) async fn of_cluster(
+    pub(crate) async fn for_cluster(
         platform: &'a dyn SecurityPlatform,
         cluster: &Cluster,
         name: String,
@@ -90,7 +90,7 @@ impl<'a> OwnedSecret<'a> {
         Self::read(platform, Kind::Cluster, &cluster.metadata, template, name).await
     }
 
-    pub(crate) async fn of_user(
+    pub(crate) async fn for_user(
         platform: &'a dyn SecurityPlatform,
         user: &User,
     ) -> Result<Self, PlatformError> {
@@ -171,7 +171,7 @@ fn ownership_error(secret: &Secret, owner: &Owner) -> Option<PlatformError> {
                 "use another name"
             }
         ))),
-        Some(found) if found.uid.is_some() && found.uid != *uid => {
+        Some(current) if current.uid.is_some() && current.uid != *uid => {
             Some(PlatformError::Failed(format!(
                 "Secret {} belongs to an earlier {kind} of this name and is being removed",
                 secret.name

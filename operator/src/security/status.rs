@@ -14,15 +14,16 @@ pub(crate) fn update_status(
     outcome: &Outcome,
     now: Now,
 ) {
-    let condition = |type_: &str, holds: bool, reason: ClusterReason, message: String| Condition {
-        type_: type_.to_owned(),
-        status: holds.into(),
-        reason: reason.as_str().to_owned(),
-        message: message.chars().take(1024).collect(),
-        observed_generation: cluster.metadata.generation,
-        last_transition_time: now.rfc3339(),
-    };
-    let (reason, message) = verdict(status, cluster, outcome);
+    let condition =
+        |type_: &str, is_true: bool, reason: ClusterReason, message: String| Condition {
+            type_: type_.to_owned(),
+            status: is_true.into(),
+            reason: reason.as_str().to_owned(),
+            message: message.chars().take(1024).collect(),
+            observed_generation: cluster.metadata.generation,
+            last_transition_time: now.rfc3339(),
+        };
+    let (reason, message) = secured_reason(status, cluster, outcome);
     conditions::set(
         &mut status.conditions,
         condition(SECURED, reason == ClusterReason::Secured, reason, message),
@@ -41,19 +42,21 @@ pub(crate) fn update_status(
     status.security = Some(outcome.status.clone());
 }
 
-fn verdict(
+fn secured_reason(
     status: &ClusterStatus,
     cluster: &Cluster,
     outcome: &Outcome,
 ) -> (ClusterReason, String) {
-    let open = cluster.spec.client_listeners().into_iter().filter(|it| it.authentication.is_none());
-    let mut open: Vec<String> = open.map(|it| it.name).collect();
+    let unauthenticated =
+        cluster.spec.client_listeners().into_iter().filter(|it| it.authentication.is_none());
+    let mut unauthenticated: Vec<String> = unauthenticated.map(|it| it.name).collect();
     if outcome.status.internal != InternalPhase::MutualTls {
-        open.push("internal".to_owned());
+        unauthenticated.push("internal".to_owned());
     }
-    if !open.is_empty() {
+    if !unauthenticated.is_empty() {
         let hint = "see docs/operations/kubernetes-security.md";
-        let message = format!("unauthenticated listeners: {}; hint: {hint}", open.join(", "));
+        let message =
+            format!("unauthenticated listeners: {}; hint: {hint}", unauthenticated.join(", "));
         return (ClusterReason::Unauthenticated, message);
     }
     if cluster.spec.authorization.is_none() {

@@ -21,9 +21,9 @@ pub(crate) fn check(template: Option<&SecretTemplate>) -> Result<(), PlatformErr
     let label =
         labels.iter().find(|(key, value)| !is_label(key, value)).map(|(key, _)| ("label", key));
     let annotation = annotations.keys().find(|key| !is_key(key)).map(|key| ("annotation", key));
-    label.or(annotation).map_or(Ok(()), |(what, key)| {
+    label.or(annotation).map_or(Ok(()), |(kind, key)| {
         Err(PlatformError::Invalid(format!(
-            "spec.secretTemplate: the {what} {key:?} is invalid and was left out; hint: names and \
+            "spec.secretTemplate: the {kind} {key:?} is invalid and was left out; hint: names and \
              label values have at most 63 letters, digits and ._-, with a letter or digit at each end"
         )))
     })
@@ -69,10 +69,10 @@ mod tests {
             "annotations": { "a/b/c": "", "replicate-to": "a, b" },
         });
         let template: SecretTemplate = serde_json::from_value(template).expect("a template");
-        let kept = usable(Some(&template));
-        let keys: Vec<_> = kept.labels.keys().chain(kept.annotations.keys()).collect();
+        let filtered = usable(Some(&template));
+        let keys: Vec<_> = filtered.labels.keys().chain(filtered.annotations.keys()).collect();
         assert_eq!(keys, ["example.org/team", "replicate-to"]);
         assert!(check(Some(&template)).is_err());
-        assert_eq!(check(Some(&kept)), Ok(()));
+        assert_eq!(check(Some(&filtered)), Ok(()));
     }
 }

@@ -18,7 +18,7 @@ const START_MS: i64 = 1_800_000_000_000;
 #[derive(Default)]
 struct Model {
     secrets: RefCell<BTreeMap<String, Rc<Secret>>>,
-    active: RefCell<Active>,
+    active: RefCell<ActiveSecurity>,
     /// What each broker has loaded; `None` if it was started without TLS.
     brokers: RefCell<[Option<BrokerTls>; 3]>,
     /// The next write fails, either before (`false`) or after it takes effect.
@@ -30,11 +30,15 @@ struct Model {
 }
 
 impl SecurityPlatform for Model {
-    fn read_secret<'a>(&'a self, _: &'a str, name: &'a str) -> Working<'a, Option<Rc<Secret>>> {
+    fn read_secret<'a>(
+        &'a self,
+        _: &'a str,
+        name: &'a str,
+    ) -> PlatformFuture<'a, Option<Rc<Secret>>> {
         Box::pin(async move { Ok(self.secrets.borrow().get(name).cloned()) })
     }
 
-    fn write_secret<'a>(&'a self, secret: Secret, _: Option<&'a Secret>) -> Working<'a, ()> {
+    fn write_secret<'a>(&'a self, secret: Secret, _: Option<&'a Secret>) -> PlatformFuture<'a, ()> {
         let crash = self.crash.take();
         if crash != Some(false) {
             self.secrets.borrow_mut().insert(secret.name.clone(), Rc::new(secret));
@@ -53,7 +57,7 @@ impl SecurityPlatform for Model {
         Deployment { has_internal_tls, ..Deployment::default() }
     }
 
-    fn reports<'a>(&'a self, _: &'a Cluster) -> Working<'a, Reports> {
+    fn reports<'a>(&'a self, _: &'a Cluster) -> PlatformFuture<'a, Reports> {
         let report = |loaded: &Option<BrokerTls>| {
             let internal = json!({
                 "name": "INTERNAL",
@@ -70,11 +74,11 @@ impl SecurityPlatform for Model {
         Box::pin(async move { Ok(reports) })
     }
 
-    fn activate(&self, _: &Cluster, active: Active) {
+    fn activate(&self, _: &Cluster, active: ActiveSecurity) {
         self.active.replace(active);
     }
 
-    fn refresh_mounts<'a>(&'a self, _: &'a Cluster, _: &'a str) -> Working<'a, ()> {
+    fn refresh_mounts<'a>(&'a self, _: &'a Cluster, _: &'a str) -> PlatformFuture<'a, ()> {
         Box::pin(async { Ok(()) })
     }
 
@@ -200,7 +204,7 @@ proptest! {
 }
 
 #[test]
-fn an_existing_cluster_changes_only_when_its_spec_asks() {
+fn an_existing_cluster_changes_only_when_its_spec_changes() {
     let model = Model::default();
     assert_eq!(model.settle(&json!({})).status.internal, InternalPhase::Plaintext);
     assert!(model.secrets.borrow().is_empty());
@@ -256,7 +260,7 @@ fn a_new_ca_signs_only_after_the_overlap() {
 }
 
 #[test]
-fn a_users_ca_is_followed_and_cannot_serve_both_roles() {
+fn a_user_provided_ca_is_reloaded_and_cannot_serve_both_roles() {
     let model = Model::default();
     let mut spec = json!({ "internal": "MutualTLS", "clusterCA": { "secretName": "mine" } });
     assert!(model.pass(&spec).error.is_some_and(|it| it.to_string().contains("does not exist")));
@@ -290,7 +294,7 @@ fn an_unrelated_secret_is_not_overwritten() {
 }
 
 #[test]
-fn revocations_of_a_users_ca_survive_the_cluster() {
+fn revocations_of_a_user_provided_ca_survive_cluster_deletion() {
     let (model, cluster) = (Model::default(), secured_cluster());
     model.put_ca("users");
     let pass = || {

@@ -39,9 +39,9 @@ fn rank(resource: &Resource) -> (bool, Option<i64>, Key) {
 /// The rival that has the claim, if `resource` does not.
 pub(crate) fn holder<'a>(
     resource: &Resource,
-    rivals: impl Iterator<Item = &'a Resource>,
+    conflicting: impl Iterator<Item = &'a Resource>,
 ) -> Option<Key> {
-    rivals.map(rank).min().filter(|first| *first < rank(resource)).map(|(.., key)| key)
+    conflicting.map(rank).min().filter(|first| *first < rank(resource)).map(|(.., key)| key)
 }
 
 /// Explains a conflict. Deleting either resource is safe, because the object stays as long as one declares it.

@@ -13,7 +13,7 @@ pub(crate) enum Retention {
     /// The Cluster has `deletionProtection`, and the resource does not lift it.
     ClusterProtected,
     /// This resource declares the same object, and takes over.
-    HandedOver(Key),
+    Transferred(Key),
 }
 
 /// Whether deleting the resource asks for its data to be deleted.
@@ -22,14 +22,14 @@ pub fn deletes_data(resource: &Resource) -> bool {
 }
 
 /// Why the data of a resource that is being deleted is kept although its policy says otherwise.
-pub(crate) fn retention(resource: &Resource, all: &Resources) -> Option<Retention> {
+pub(crate) fn retention(resource: &Resource, resources: &Resources) -> Option<Retention> {
     let is_deleted = |it: &Resource| it.meta().deletion_timestamp.is_some();
     if !is_deleted(resource) || !deletes_data(resource) || !claim::is_held(resource) {
         return None;
     }
-    let cluster = all.cluster(&resource.cluster_key())?;
-    if let Some(successor) = super::rivals(resource, all).find(|it| !is_deleted(it)) {
-        return Some(Retention::HandedOver(successor.key()));
+    let cluster = resources.cluster(&resource.cluster_key())?;
+    if let Some(successor) = super::conflicting(resource, resources).find(|it| !is_deleted(it)) {
+        return Some(Retention::Transferred(successor.key()));
     }
     match resource.policy().deletion_protection() {
         Some(true) => Some(Retention::Protected),
@@ -41,18 +41,18 @@ pub(crate) fn retention(resource: &Resource, all: &Resources) -> Option<Retentio
 impl Retention {
     /// The message of the Event.
     pub(crate) fn message(&self, resource: &Resource) -> String {
-        let why = match self {
-            Self::HandedOver(successor) => format!("{successor} declares it too"),
+        let reason = match self {
+            Self::Transferred(successor) => format!("{successor} declares it too"),
             Self::Protected => "the resource has deletionProtection".to_owned(),
             Self::ClusterProtected => "the Cluster has deletionProtection".to_owned(),
         };
         let hint = match self {
-            Self::HandedOver(_) => "",
+            Self::Transferred(_) => "",
             Self::Protected | Self::ClusterProtected => {
                 "; hint: apply the resource again to manage it"
             }
         };
         let object = claim::describe(resource);
-        format!("{} was deleted, but {object} was kept because {why}{hint}", resource.key())
+        format!("{} was deleted, but {object} was kept because {reason}{hint}", resource.key())
     }
 }

@@ -18,7 +18,7 @@ const RETENTION_BYTES: &str = "retention.bytes";
 
 /// The budget that applies to one Topic.
 pub(crate) struct Budget<'a> {
-    all: &'a Resources,
+    resources: &'a Resources,
     cluster: Key,
     grant: &'a NamespaceGrant,
     limits: &'a NamespaceLimits,
@@ -29,13 +29,15 @@ type Amounts = [i64; 3];
 
 impl<'a> Budget<'a> {
     /// `None` if the Topic's namespace has no limits.
-    pub(crate) fn of(topic: &Topic, all: &'a Resources) -> Option<Self> {
+    pub(crate) fn for_topic(topic: &Topic, resources: &'a Resources) -> Option<Self> {
         let cluster = cluster_key(&topic.spec.cluster_ref, &topic.metadata);
         let namespace = crds::resource::key(Kind::Topic, &topic.metadata).namespace;
-        let Scope::Granted(Some(grant)) = Scope::of(&namespace, all.cluster(&cluster)?) else {
+        let Scope::Granted(Some(grant)) =
+            Scope::for_namespace(&namespace, resources.cluster(&cluster)?)
+        else {
             return None;
         };
-        Some(Self { all, cluster, grant, limits: grant.limits.as_ref()? })
+        Some(Self { resources, cluster, grant, limits: grant.limits.as_ref()? })
     }
 
     /// Whether an existing topic uses this budget: the grant covers it, and no other namespace manages it.
@@ -45,7 +47,7 @@ impl<'a> Budget<'a> {
         };
         self.grant.covers(topic, false, false)
             && !crds::topic::INTERNAL_TOPICS.contains(&topic)
-            && !self.all.declaring(&self.cluster, Kind::Topic, topic).any(is_foreign)
+            && !self.resources.declaring(&self.cluster, Kind::Topic, topic).any(is_foreign)
     }
 
     /// Checks that `topic` may become as declared. `existing` has the topics that [count](Self::counts).
@@ -54,16 +56,16 @@ impl<'a> Budget<'a> {
         topic: &Topic,
         existing: &BTreeMap<String, TopicSize>,
     ) -> Result<(), String> {
-        let own = self.all.of_cluster(&self.cluster).filter(|(key, resource)| {
+        let topics = self.resources.in_cluster(&self.cluster).filter(|(key, resource)| {
             key.kind == Kind::Topic
                 && key.namespace == self.grant.name
                 && resource.meta().deletion_timestamp.is_none()
                 && self.is_admitted(resource)
         });
-        let mut own: Vec<_> = own.collect();
-        own.sort_by_key(|(key, resource)| (claim::created_ms(resource), *key));
+        let mut topics: Vec<_> = topics.collect();
+        topics.sort_by_key(|(key, resource)| (claim::created_ms(resource), *key));
         let mut used = existing.values().map(amounts).fold([0; 3], add);
-        for (_, resource) in own {
+        for (_, resource) in topics {
             let Resource::Topic(other) = resource.as_ref() else { continue };
             let result = self.grow(used, other, existing.get(&other.topic_name()));
             if other.metadata.name == topic.metadata.name {
@@ -77,7 +79,7 @@ impl<'a> Budget<'a> {
     }
 
     fn is_admitted(&self, resource: &Resource) -> bool {
-        super::admit(resource, self.all).is_ok()
+        super::admit(resource, self.resources).is_ok()
     }
 
     /// The usage once `topic` is as declared. Only an amount that grows can exceed its limit.
@@ -99,11 +101,11 @@ impl<'a> Budget<'a> {
             None if limits[1..].iter().any(Option::is_some) => return Err(missing("partitions")),
             None => 0,
         };
-        let wanted = TopicSize { partitions, retention_bytes: retention_bytes(topic, current) };
-        if bytes.is_some() && wanted.retention_bytes.is_none() && current != Some(&wanted) {
+        let desired = TopicSize { partitions, retention_bytes: retention_bytes(topic, current) };
+        if bytes.is_some() && desired.retention_bytes.is_none() && current != Some(&desired) {
             return Err(missing("retention.bytes, and leave it out of unmanagedConfig"));
         }
-        let (before, after) = (current.map_or([0; 3], amounts), amounts(&wanted));
+        let (before, after) = (current.map_or([0; 3], amounts), amounts(&desired));
         let growth = [0, 1, 2].map(|index| (after[index] - before[index]).max(0));
         let total = add(used, growth);
         for (index, unit) in ["topics", "partitions", "retained bytes"].into_iter().enumerate() {

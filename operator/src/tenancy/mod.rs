@@ -47,12 +47,12 @@ enum Scope<'a> {
 }
 
 impl<'a> Scope<'a> {
-    fn of(namespace: &str, cluster: &'a Cluster) -> Self {
-        let own = cluster.metadata.namespace.as_deref().unwrap_or("default");
+    fn for_namespace(namespace: &str, cluster: &'a Cluster) -> Self {
+        let cluster_namespace = cluster.metadata.namespace.as_deref().unwrap_or("default");
         let grants = cluster.spec.authorization.as_ref().map_or(&[][..], |it| &it.namespaces);
-        if !cluster.spec.allowed_namespaces.allows(namespace, own) {
+        if !cluster.spec.allowed_namespaces.allows(namespace, cluster_namespace) {
             Self::Excluded
-        } else if namespace == own || grants.is_empty() {
+        } else if namespace == cluster_namespace || grants.is_empty() {
             Self::Unrestricted
         } else {
             Self::Granted(grants.iter().find(|it| it.name == namespace))
@@ -70,11 +70,11 @@ impl<'a> Scope<'a> {
 
 /// Checks that the operator may act for a Topic, ConsumerGroup or Schema. A User gets the permitted part of what it asks
 /// for instead, so its planner uses the rules one by one.
-pub(crate) fn admit(resource: &Resource, all: &Resources) -> Result<(), Denial> {
+pub(crate) fn admit(resource: &Resource, resources: &Resources) -> Result<(), Denial> {
     let (cluster_key, namespace) = (resource.cluster_key(), resource.key().namespace);
-    let Some(cluster) = all.cluster(&cluster_key) else { return Ok(()) };
+    let Some(cluster) = resources.cluster(&cluster_key) else { return Ok(()) };
     let deny = |reason, message| Err(Denial { reason, message });
-    match Scope::of(&namespace, cluster) {
+    match Scope::for_namespace(&namespace, cluster) {
         Scope::Unrestricted => {}
         Scope::Excluded => {
             let message = format!(
@@ -96,21 +96,26 @@ pub(crate) fn admit(resource: &Resource, all: &Resources) -> Result<(), Denial> 
             }
         }
     }
-    match claim::holder(resource, rivals(resource, all)) {
+    match claim::holder(resource, conflicting(resource, resources)) {
         Some(holder) => deny(DenialReason::Conflict, claim::conflict_message(resource, &holder)),
         None => Ok(()),
     }
 }
 
 /// The other resources that declare the same object and are permitted to.
-fn rivals<'a>(resource: &Resource, all: &'a Resources) -> impl Iterator<Item = &'a Resource> {
-    let cluster = all.cluster(&resource.cluster_key());
-    all.rivals(resource).filter(move |rival| cluster.is_none_or(|it| may_claim(rival, it)))
+fn conflicting<'a>(
+    resource: &Resource,
+    resources: &'a Resources,
+) -> impl Iterator<Item = &'a Resource> {
+    let cluster = resources.cluster(&resource.cluster_key());
+    resources
+        .conflicting(resource)
+        .filter(move |other| cluster.is_none_or(|it| may_claim(other, it)))
 }
 
 /// Whether a resource may name its own object. Its other names do not matter: a mistake in one must not give the object away.
 fn may_claim(resource: &Resource, cluster: &Cluster) -> bool {
-    let scope = Scope::of(&resource.key().namespace, cluster);
+    let scope = Scope::for_namespace(&resource.key().namespace, cluster);
     let field = names::FIELDS.iter().find(|it| it.kind == resource.kind() && it.is_identity);
     field.zip(claim::name(resource)).is_some_and(|(field, name)| scope.permits(field, &name))
 }

@@ -4,8 +4,8 @@ use crds::resource::cluster_key;
 use crds::topic::TopicReason;
 use crds::{Key, Topic};
 
-use super::{Outcome, Plan, Refused, Step};
-use crate::kafka::{Admin, AdminError, Refusal};
+use super::{Outcome, Plan, Rejection, Step};
+use crate::kafka::{Admin, AdminError, RejectionKind};
 use crate::platform::Platform;
 
 /// Carries out `plan`. `admin` may be missing where no step needs it.
@@ -17,8 +17,8 @@ pub async fn apply(
 ) -> Outcome {
     let mut outcome = Outcome::default();
     for step in &plan.steps {
-        match perform(topic, step, admin, platform).await {
-            Ok(()) => outcome.done.push(step.clone()),
+        match execute(topic, step, admin, platform).await {
+            Ok(()) => outcome.applied.push(step.clone()),
             Err((failure, is_in_doubt)) => {
                 outcome.may_have_created = is_in_doubt && matches!(step, Step::Create(_));
                 outcome.failure = Some(failure);
@@ -33,75 +33,77 @@ pub async fn apply(
 fn is_in_doubt(error: &AdminError) -> bool {
     match error {
         AdminError::Unreachable(_) => true,
-        AdminError::Refused { why, .. } => *why == Refusal::TopicExists,
+        AdminError::Rejected { kind, .. } => *kind == RejectionKind::TopicExists,
     }
 }
 
 /// What went wrong, and whether the step may have been done all the same.
-async fn perform(
+async fn execute(
     topic: &Topic,
     step: &Step,
     admin: Option<&dyn Admin>,
     platform: &dyn Platform,
-) -> Result<(), (Refused, bool)> {
-    let certain = |reason, message| (Refused { reason, message }, false);
-    if let Step::Release = step {
+) -> Result<(), (Rejection, bool)> {
+    let definite_failure = |reason, message| (Rejection { reason, message }, false);
+    if let Step::RemoveFinalizer = step {
         let key: Key = crds::resource::key(crds::Kind::Topic, &topic.metadata);
         return platform
-            .release(&key)
+            .remove_finalizer(&key)
             .await
-            .map_err(|error| certain(TopicReason::StepFailed, error.to_string()));
+            .map_err(|error| definite_failure(TopicReason::StepFailed, error.to_string()));
     }
     let Some(admin) = admin else {
-        return Err(certain(
+        return Err(definite_failure(
             TopicReason::ClusterNotReady,
             "the brokers are not responding".to_owned(),
         ));
     };
     let name = topic.topic_name();
     match step {
-        Step::Create(new) => admin.create_topic(new.clone()).await,
+        Step::Create(new_topic) => admin.create_topic(new_topic.clone()).await,
         Step::AddPartitions { to } => admin.create_partitions(name, *to).await,
         Step::SetReplicas { to } => admin.set_replicas(name, *to).await,
         Step::SetConfig(changes) => admin.alter_topic_config(name, changes.clone()).await,
         Step::Delete { topic_id } => {
             let cluster = cluster_key(&topic.spec.cluster_ref, &topic.metadata);
-            match platform.stays(&cluster).await {
+            match platform.cluster_exists(&cluster).await {
                 Ok(true) => admin.delete_topic(topic_id.clone()).await,
                 // A topic outlives its Cluster.
                 Ok(false) => Ok(()),
-                Err(error) => return Err(certain(TopicReason::StepFailed, error.to_string())),
+                Err(error) => {
+                    return Err(definite_failure(TopicReason::StepFailed, error.to_string()));
+                }
             }
         }
-        Step::Release => Ok(()),
+        Step::RemoveFinalizer => Ok(()),
     }
-    .map_err(|error| (failed(&error), is_in_doubt(&error)))
+    .map_err(|error| (to_rejection(&error), is_in_doubt(&error)))
 }
 
-fn failed(error: &AdminError) -> Refused {
+fn to_rejection(error: &AdminError) -> Rejection {
     const TOPIC_DELETION_DISABLED: i16 = 73;
-    if error.is(Refusal::Other(TOPIC_DELETION_DISABLED)) {
+    if error.is(RejectionKind::Other(TOPIC_DELETION_DISABLED)) {
         let message = "the Cluster has delete.topic.enable=false; hint: set deletionPolicy: Retain \
                        to delete only this resource";
-        return Refused { reason: TopicReason::InvalidConfig, message: message.to_owned() };
+        return Rejection { reason: TopicReason::InvalidConfig, message: message.to_owned() };
     }
     let reason = match error {
         AdminError::Unreachable(_) => TopicReason::ClusterNotReady,
-        AdminError::Refused { why, .. } => match why {
-            Refusal::InvalidConfig => TopicReason::InvalidConfig,
-            Refusal::InvalidReplicas => TopicReason::NotEnoughBrokers,
-            Refusal::InvalidTopic => TopicReason::InvalidSpec,
+        AdminError::Rejected { kind, .. } => match kind {
+            RejectionKind::InvalidConfig => TopicReason::InvalidConfig,
+            RejectionKind::InvalidReplicas => TopicReason::NotEnoughBrokers,
+            RejectionKind::InvalidTopic => TopicReason::InvalidSpec,
             // Somebody else was faster between our look and our step: the next look knows more.
-            Refusal::TopicExists
-            | Refusal::UnknownTopic
-            | Refusal::InvalidPartitions
-            | Refusal::GroupNotEmpty
-            | Refusal::GroupNotFound
-            | Refusal::Forbidden
-            | Refusal::QuorumLost
-            | Refusal::NotNow
-            | Refusal::Other(_) => TopicReason::StepFailed,
+            RejectionKind::TopicExists
+            | RejectionKind::UnknownTopic
+            | RejectionKind::InvalidPartitions
+            | RejectionKind::GroupNotEmpty
+            | RejectionKind::GroupNotFound
+            | RejectionKind::Forbidden
+            | RejectionKind::QuorumLost
+            | RejectionKind::DisruptionDenied
+            | RejectionKind::Other(_) => TopicReason::StepFailed,
         },
     };
-    Refused { reason, message: error.to_string() }
+    Rejection { reason, message: error.to_string() }
 }

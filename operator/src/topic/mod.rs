@@ -10,18 +10,18 @@
 
 use std::collections::BTreeMap;
 
-use crate::cluster::ClusterSeen;
-use crate::kafka::{AdminError, NewTopic, Setting, TopicFacts};
+use crate::cluster::ClusterState;
+use crate::kafka::{AdminError, NewTopic, Setting, TopicDescription};
 
 mod apply;
-mod news;
+mod changes;
 mod observe;
 mod plan;
 mod status;
 
-pub use crate::topic_settings::{Refused, settings};
+pub use crate::topic_settings::{Rejection, settings};
 pub use apply::apply;
-pub(crate) use news::News;
+pub(crate) use changes::TopicChanges;
 pub use observe::observe;
 pub use plan::plan;
 pub use status::status;
@@ -30,13 +30,13 @@ pub use status::status;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Observed {
     /// Whether the Topic's Cluster can be asked.
-    pub cluster: ClusterSeen,
+    pub cluster: ClusterState,
     /// The topic, if it exists.
-    pub topic: Option<TopicFacts>,
+    pub topic: Option<TopicDescription>,
     /// Its settings; empty if it does not exist.
     pub config: BTreeMap<String, Setting>,
     /// How many of its partitions are being moved; asked only if its replicas are not as declared.
-    pub moving: i32,
+    pub reassigning: i32,
     /// Which limit of its namespace the declared size would exceed.
     pub over_limit: Option<String>,
     /// Whether the Cluster declares a schema registry.
@@ -45,14 +45,14 @@ pub struct Observed {
 
 impl Observed {
     /// Nothing is known besides the state of the Cluster.
-    fn of_cluster(cluster: ClusterSeen) -> Self {
+    fn from_cluster(cluster: ClusterState) -> Self {
         let config = BTreeMap::new();
-        Self { cluster, topic: None, config, moving: 0, over_limit: None, has_registry: false }
+        Self { cluster, topic: None, config, reassigning: 0, over_limit: None, has_registry: false }
     }
 
     /// The brokers stopped answering half-way: nothing is known.
     pub(crate) fn unreachable(error: &AdminError) -> Self {
-        Self::of_cluster(ClusterSeen::NotReady(error.to_string()))
+        Self::from_cluster(ClusterState::NotReady(error.to_string()))
     }
 }
 
@@ -62,7 +62,7 @@ pub struct Plan {
     /// In this order.
     pub steps: Vec<Step>,
     /// What was declared and is not done.
-    pub refusals: Vec<Refused>,
+    pub rejections: Vec<Rejection>,
 }
 
 /// One step. Each may be repeated.
@@ -88,18 +88,18 @@ pub enum Step {
         topic_id: String,
     },
     /// Let the resource go.
-    Release,
+    RemoveFinalizer,
 }
 
 /// How far [`apply`] came.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Outcome {
     /// The steps that were done.
-    pub done: Vec<Step>,
+    pub applied: Vec<Step>,
     /// Whether the topic may have been created although nobody said so.
     pub may_have_created: bool,
     /// Whether an earlier pass sent the creation, but could not record the topic.
     pub created_earlier: bool,
     /// Why the next one was not.
-    pub failure: Option<Refused>,
+    pub failure: Option<Rejection>,
 }

@@ -7,8 +7,8 @@ use crds::Topic;
 use crds::resource::cluster_key;
 
 use super::Observed;
-use crate::cluster::ClusterSeen;
-use crate::kafka::{Admin, AdminError, TopicFacts};
+use crate::cluster::ClusterState;
+use crate::kafka::{Admin, AdminError, TopicDescription};
 use crate::platform::Resources;
 use crate::tenancy::limits::Budget;
 
@@ -18,38 +18,38 @@ use crate::tenancy::limits::Budget;
 /// When the brokers stop answering half-way; what was seen is not enough to plan with.
 pub async fn observe(
     topic: &Topic,
-    cluster: ClusterSeen,
-    all: &Resources,
+    cluster: ClusterState,
+    resources: &Resources,
     admin: Option<Rc<dyn Admin>>,
 ) -> Result<Observed, AdminError> {
-    let mut seen = Observed::of_cluster(cluster);
-    let cluster = all.cluster(&cluster_key(&topic.spec.cluster_ref, &topic.metadata));
-    seen.has_registry = cluster.is_some_and(|it| {
+    let mut observed = Observed::from_cluster(cluster);
+    let cluster = resources.cluster(&cluster_key(&topic.spec.cluster_ref, &topic.metadata));
+    observed.has_registry = cluster.is_some_and(|it| {
         let setting = it.spec.config.get("klamm.schema.registry.enable");
         it.spec.schema_registry.is_some()
             || setting.is_some_and(|it| it.eq_ignore_ascii_case("true"))
     });
     if let Some(admin) = admin {
         let name = topic.topic_name();
-        seen.topic = admin.describe_topics(BTreeSet::from([name.clone()])).await?.remove(&name);
-        if seen.topic.is_some() {
-            seen.config = admin.topic_config(name.clone()).await?;
+        observed.topic = admin.describe_topics(BTreeSet::from([name.clone()])).await?.remove(&name);
+        if observed.topic.is_some() {
+            observed.config = admin.topic_config(name.clone()).await?;
         }
-        if seen.topic.as_ref().is_some_and(|facts| has_other_replicas(topic, facts)) {
-            seen.moving = admin.moving_partitions(name).await?;
+        if observed.topic.as_ref().is_some_and(|description| replicas_differ(topic, description)) {
+            observed.reassigning = admin.reassigning_partitions(name).await?;
         }
-        if let Some(budget) = Budget::of(topic, all)
-            && super::plan::may_grow(topic, &seen)
+        if let Some(budget) = Budget::for_topic(topic, resources)
+            && super::plan::may_grow(topic, &observed)
         {
             let existing = admin.topic_sizes(&|name| budget.counts(name)).await?;
-            seen.over_limit = budget.check(topic, &existing).err();
+            observed.over_limit = budget.check(topic, &existing).err();
         }
     }
-    Ok(seen)
+    Ok(observed)
 }
 
 /// Whether some partition has another number of replicas than is declared.
-pub(super) fn has_other_replicas(topic: &Topic, facts: &TopicFacts) -> bool {
-    let is_other = |wanted| (facts.replicas, facts.replicas_max) != (wanted, wanted);
-    topic.spec.replicas.is_some_and(is_other)
+pub(super) fn replicas_differ(topic: &Topic, description: &TopicDescription) -> bool {
+    let differs = |desired| (description.replicas, description.max_replicas) != (desired, desired);
+    topic.spec.replicas.is_some_and(differs)
 }

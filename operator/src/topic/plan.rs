@@ -8,62 +8,64 @@ use std::collections::BTreeMap;
 use crds::Topic;
 use crds::topic::{ConfigPolicy, ExistingPolicy, TopicDeletionPolicy, TopicReason};
 
-use super::observe::has_other_replicas;
-use super::{Observed, Plan, Refused, Step, settings};
-use crate::cluster::ClusterSeen;
-use crate::kafka::{NewTopic, TopicFacts};
+use super::observe::replicas_differ;
+use super::{Observed, Plan, Rejection, Step, settings};
+use crate::cluster::ClusterState;
+use crate::kafka::{NewTopic, TopicDescription};
 use crate::tenancy::DenialReason;
 
 /// What to do so that the topic is as declared.
-pub fn plan(topic: &Topic, seen: &Observed) -> Plan {
-    let is_going = topic.metadata.deletion_timestamp.is_some();
+pub fn plan(topic: &Topic, observed: &Observed) -> Plan {
+    let is_deleting = topic.metadata.deletion_timestamp.is_some();
     if topic.spec.paused {
         // Whoever is paused and goes leaves the topic as it is.
-        let steps = if is_going { vec![Step::Release] } else { Vec::new() };
+        let steps = if is_deleting { vec![Step::RemoveFinalizer] } else { Vec::new() };
         return Plan { steps, ..Plan::default() };
     }
-    if is_going {
-        return plan_deletion(topic, seen);
+    if is_deleting {
+        return plan_deletion(topic, observed);
     }
-    let brokers = match &seen.cluster {
-        ClusterSeen::NotFound => {
-            return refuse(
+    let brokers = match &observed.cluster {
+        ClusterState::NotFound => {
+            return reject(
                 TopicReason::ClusterNotFound,
                 format!("Cluster {} does not exist", topic.spec.cluster_ref.name),
             );
         }
-        ClusterSeen::Denied(denial) => {
+        ClusterState::Denied(denial) => {
             let reason = match denial.reason {
                 DenialReason::NamespaceNotAllowed => TopicReason::NamespaceNotAllowed,
                 DenialReason::GrantExceeded => TopicReason::GrantExceeded,
                 DenialReason::Conflict => TopicReason::Conflict,
             };
-            return refuse(reason, denial.message.clone());
+            return reject(reason, denial.message.clone());
         }
-        ClusterSeen::NotReady(why) => return refuse(TopicReason::ClusterNotReady, why.clone()),
-        ClusterSeen::Ready { brokers, .. } => i32::try_from(brokers.len()).unwrap_or(i32::MAX),
+        ClusterState::NotReady(message) => {
+            return reject(TopicReason::ClusterNotReady, message.clone());
+        }
+        ClusterState::Ready { brokers, .. } => i32::try_from(brokers.len()).unwrap_or(i32::MAX),
     };
-    if let Some(why) = &seen.over_limit {
-        return refuse(TopicReason::LimitExceeded, why.clone());
+    if let Some(message) = &observed.over_limit {
+        return reject(TopicReason::LimitExceeded, message.clone());
     }
-    match &seen.topic {
+    match &observed.topic {
         // Gone although it was ours: the status forgets its id first, so that a crash between creating
         // it again and recording the new id does not look like somebody else's topic.
         None if recorded_id(topic).is_some() => Plan::default(),
         None => {
             let creation = plan_creation(topic, brokers);
-            if is_noted(topic) || !creation.refusals.is_empty() {
+            if may_create(topic) || !creation.rejections.is_empty() {
                 return creation;
             }
             // The status says first that there was none: what is there after a crash is then ours.
             Plan::default()
         }
-        Some(facts) => match not_ours(topic, facts) {
-            Some(refused) => Plan { steps: Vec::new(), refusals: vec![refused] },
+        Some(description) => match ownership_conflict(topic, description) {
+            Some(rejection) => Plan { steps: Vec::new(), rejections: vec![rejection] },
             None => {
-                let mut plan = plan_correction(topic, seen, facts, brokers);
+                let mut plan = plan_update(topic, observed, description, brokers);
                 // A topic is adopted whole or not at all, so that deleting a refused resource undoes everything.
-                if recorded_id(topic).is_none() && !plan.refusals.is_empty() {
+                if recorded_id(topic).is_none() && !plan.rejections.is_empty() {
                     plan.steps.clear();
                 }
                 plan
@@ -73,75 +75,80 @@ pub fn plan(topic: &Topic, seen: &Observed) -> Plan {
 }
 
 /// Whether the plan would create the topic, add partitions or change its retention by size.
-pub(super) fn may_grow(topic: &Topic, seen: &Observed) -> bool {
-    plan(topic, seen).steps.iter().any(|step| match step {
+pub(super) fn may_grow(topic: &Topic, observed: &Observed) -> bool {
+    plan(topic, observed).steps.iter().any(|step| match step {
         Step::Create(_) | Step::AddPartitions { .. } => true,
         Step::SetConfig(changes) => changes.contains_key("retention.bytes"),
-        Step::SetReplicas { .. } | Step::Delete { .. } | Step::Release => false,
+        Step::SetReplicas { .. } | Step::Delete { .. } | Step::RemoveFinalizer => false,
     })
 }
 
 fn plan_creation(topic: &Topic, brokers: i32) -> Plan {
     let settings = match settings(&topic.spec) {
         Ok(settings) => settings,
-        Err(refused) => return Plan { steps: Vec::new(), refusals: vec![refused] },
+        Err(rejection) => return Plan { steps: Vec::new(), rejections: vec![rejection] },
     };
-    if let Some(refused) = too_many_replicas(topic, brokers) {
-        return Plan { steps: Vec::new(), refusals: vec![refused] };
+    if let Some(rejection) = too_many_replicas(topic, brokers) {
+        return Plan { steps: Vec::new(), rejections: vec![rejection] };
     }
-    let new = NewTopic {
+    let new_topic = NewTopic {
         name: topic.topic_name(),
         partitions: topic.spec.partitions,
         replicas: topic.spec.replicas,
         config: settings,
     };
-    Plan { steps: vec![Step::Create(new)], refusals: Vec::new() }
+    Plan { steps: vec![Step::Create(new_topic)], rejections: Vec::new() }
 }
 
-fn plan_correction(topic: &Topic, seen: &Observed, facts: &TopicFacts, brokers: i32) -> Plan {
+fn plan_update(
+    topic: &Topic,
+    observed: &Observed,
+    description: &TopicDescription,
+    brokers: i32,
+) -> Plan {
     let mut plan = Plan::default();
     match topic.spec.partitions {
-        Some(wanted) if wanted > facts.partitions => {
-            plan.steps.push(Step::AddPartitions { to: wanted });
+        Some(desired) if desired > description.partitions => {
+            plan.steps.push(Step::AddPartitions { to: desired });
         }
-        Some(wanted) if wanted < facts.partitions => plan.refusals.push(Refused {
+        Some(desired) if desired < description.partitions => plan.rejections.push(Rejection {
             reason: TopicReason::PartitionsLower,
             message: format!(
-                "the spec has {wanted} partitions, but the topic has {}, and partitions cannot be \
+                "the spec has {desired} partitions, but the topic has {}, and partitions cannot be \
                  removed; hint: set partitions to {}",
-                facts.partitions, facts.partitions
+                description.partitions, description.partitions
             ),
         }),
         Some(_) | None => {}
     }
     if let Some(to) = topic.spec.replicas
-        && has_other_replicas(topic, facts)
-        && seen.moving == 0
+        && replicas_differ(topic, description)
+        && observed.reassigning == 0
     {
         match too_many_replicas(topic, brokers) {
-            Some(refused) => plan.refusals.push(refused),
+            Some(rejection) => plan.rejections.push(rejection),
             None => plan.steps.push(Step::SetReplicas { to }),
         }
     }
     match settings(&topic.spec) {
         Ok(settings) => {
-            let changes = config_changes(topic, seen, &settings);
+            let changes = config_changes(topic, observed, &settings);
             if !changes.is_empty() {
                 plan.steps.push(Step::SetConfig(changes));
             }
-            plan.refusals.extend(missing_registry(seen, &settings));
+            plan.rejections.extend(missing_registry(observed, &settings));
         }
-        Err(refused) => plan.refusals.push(refused),
+        Err(rejection) => plan.rejections.push(rejection),
     }
     plan
 }
 
 /// Brokers refuse validation for a new topic without a registry, but stop validating an existing one silently.
-fn missing_registry(seen: &Observed, settings: &BTreeMap<String, String>) -> Option<Refused> {
+fn missing_registry(observed: &Observed, settings: &BTreeMap<String, String>) -> Option<Rejection> {
     let validates = |key: &str| settings.get(key).is_some_and(|level| level != "none");
     let is_needed =
         validates("klamm.schema.key.validation") || validates("klamm.schema.value.validation");
-    (is_needed && !seen.has_registry).then(|| Refused {
+    (is_needed && !observed.has_registry).then(|| Rejection {
         reason: TopicReason::InvalidConfig,
         message:
             "records are not validated, because the Cluster has no schema registry; hint: set \
@@ -154,21 +161,21 @@ fn missing_registry(seen: &Observed, settings: &BTreeMap<String, String>) -> Opt
 /// change.
 fn config_changes(
     topic: &Topic,
-    seen: &Observed,
+    observed: &Observed,
     settings: &BTreeMap<String, String>,
 ) -> BTreeMap<String, Option<String>> {
     let mut changes: BTreeMap<String, Option<String>> = settings
         .iter()
         .filter(|(key, value)| {
-            !seen.config.get(*key).is_some_and(|it| it.is_own && it.value == **value)
+            !observed.config.get(*key).is_some_and(|it| it.is_override && it.value == **value)
         })
         .map(|(key, value)| (key.clone(), Some(value.clone())))
         .collect();
     match topic.spec.config_policy {
         ConfigPolicy::Merge => {}
         ConfigPolicy::Strict => {
-            let unlisted = seen.config.iter().filter(|(key, setting)| {
-                setting.is_own
+            let unlisted = observed.config.iter().filter(|(key, setting)| {
+                setting.is_override
                     && !settings.contains_key(*key)
                     && !topic.spec.unmanaged_config.contains(*key)
             });
@@ -179,22 +186,22 @@ fn config_changes(
 }
 
 /// Why the topic that exists may not be touched, if so.
-fn not_ours(topic: &Topic, facts: &TopicFacts) -> Option<Refused> {
+fn ownership_conflict(topic: &Topic, description: &TopicDescription) -> Option<Rejection> {
     match recorded_id(topic) {
-        Some(recorded) if recorded != facts.id => Some(Refused {
+        Some(recorded) if recorded != description.id => Some(Rejection {
             reason: TopicReason::RecreatedExternally,
             message: format!(
                 "the topic was deleted and recreated externally: its id changed from {recorded} \
                  to {}; hint: to adopt the new topic, delete this resource and apply it again; the \
                  new topic is kept",
-                facts.id
+                description.id
             ),
         }),
         Some(_) => None,
         None => match topic.spec.existing {
             ExistingPolicy::Adopt => None,
-            ExistingPolicy::Fail if is_noted(topic) => None,
-            ExistingPolicy::Fail => Some(Refused {
+            ExistingPolicy::Fail if may_create(topic) => None,
+            ExistingPolicy::Fail => Some(Rejection {
                 reason: TopicReason::Conflict,
                 message: "the topic already exists; hint: set existing: Adopt to manage it"
                     .to_owned(),
@@ -204,32 +211,34 @@ fn not_ours(topic: &Topic, facts: &TopicFacts) -> Option<Refused> {
 }
 
 /// A topic is deleted only if this resource has had it, under the id that it had then.
-fn plan_deletion(topic: &Topic, seen: &Observed) -> Plan {
-    let release = Plan { steps: vec![Step::Release], refusals: Vec::new() };
+fn plan_deletion(topic: &Topic, observed: &Observed) -> Plan {
+    let remove_finalizer = Plan { steps: vec![Step::RemoveFinalizer], rejections: Vec::new() };
     match topic.spec.deletion_policy {
-        TopicDeletionPolicy::Retain => return release,
+        TopicDeletionPolicy::Retain => return remove_finalizer,
         TopicDeletionPolicy::Delete => {}
     }
-    match &seen.cluster {
-        ClusterSeen::NotFound | ClusterSeen::Denied(_) => return release,
-        ClusterSeen::NotReady(why) => return refuse(TopicReason::ClusterNotReady, why.clone()),
-        ClusterSeen::Ready { .. } => {}
+    match &observed.cluster {
+        ClusterState::NotFound | ClusterState::Denied(_) => return remove_finalizer,
+        ClusterState::NotReady(message) => {
+            return reject(TopicReason::ClusterNotReady, message.clone());
+        }
+        ClusterState::Ready { .. } => {}
     }
-    match (&seen.topic, recorded_id(topic)) {
-        (Some(facts), Some(recorded)) if facts.id == recorded => Plan {
-            steps: vec![Step::Delete { topic_id: facts.id.clone() }, Step::Release],
-            refusals: Vec::new(),
+    match (&observed.topic, recorded_id(topic)) {
+        (Some(description), Some(recorded)) if description.id == recorded => Plan {
+            steps: vec![Step::Delete { topic_id: description.id.clone() }, Step::RemoveFinalizer],
+            rejections: Vec::new(),
         },
-        (Some(_) | None, _) => release,
+        (Some(_) | None, _) => remove_finalizer,
     }
 }
 
-fn too_many_replicas(topic: &Topic, brokers: i32) -> Option<Refused> {
-    let wanted = topic.spec.replicas.filter(|wanted| *wanted > brokers)?;
-    Some(Refused {
+fn too_many_replicas(topic: &Topic, brokers: i32) -> Option<Rejection> {
+    let desired = topic.spec.replicas.filter(|desired| *desired > brokers)?;
+    Some(Rejection {
         reason: TopicReason::NotEnoughBrokers,
         message: format!(
-            "{wanted} replicas are requested, but only {brokers} broker{} run{}; hint: omit \
+            "{desired} replicas are requested, but only {brokers} broker{} run{}; hint: omit \
              replicas, or add brokers to the Cluster",
             if brokers == 1 { "" } else { "s" },
             if brokers == 1 { "s" } else { "" },
@@ -238,7 +247,7 @@ fn too_many_replicas(topic: &Topic, brokers: i32) -> Option<Refused> {
 }
 
 /// Whether a topic may be created: where one that exists is not adopted, the status says first that there was none.
-fn is_noted(topic: &Topic) -> bool {
+fn may_create(topic: &Topic) -> bool {
     match topic.spec.existing {
         ExistingPolicy::Adopt => true,
         ExistingPolicy::Fail => topic.status.as_ref().is_some_and(|status| status.creating),
@@ -250,6 +259,6 @@ pub(super) fn recorded_id(topic: &Topic) -> Option<&str> {
     topic.status.as_ref().and_then(|status| status.topic_id.as_deref())
 }
 
-fn refuse(reason: TopicReason, message: String) -> Plan {
-    Plan { steps: Vec::new(), refusals: vec![Refused { reason, message }] }
+fn reject(reason: TopicReason, message: String) -> Plan {
+    Plan { steps: Vec::new(), rejections: vec![Rejection { reason, message }] }
 }

@@ -4,8 +4,8 @@ use crds::conditions::{self, Condition, ConditionStatus, READY, RECONCILING, STA
 use crds::topic::{CONFIG_LEFTOVER, Drift, ExistingPolicy, RECORDS_LOST, TopicReason};
 use crds::{Topic, TopicStatus};
 
-use super::{Observed, Outcome, Plan, Refused, Step};
-use crate::cluster::ClusterSeen;
+use super::{Observed, Outcome, Plan, Rejection, Step};
+use crate::cluster::ClusterState;
 use crate::now::Now;
 
 /// Keys of `status.drift`, at most.
@@ -17,7 +17,7 @@ const DELETED: &str = "topic";
 /// The status after a pass. `seen` is what was seen after the steps.
 pub fn status(
     topic: &Topic,
-    seen: &Observed,
+    observed: &Observed,
     plan: &Plan,
     outcome: &Outcome,
     now: Now,
@@ -25,34 +25,35 @@ pub fn status(
     let old = topic.status.clone().unwrap_or_default();
     let mut status = old.clone();
     status.observed_generation = topic.metadata.generation;
-    let cluster_id = match &seen.cluster {
-        ClusterSeen::Ready { id, .. } => Some(id),
-        ClusterSeen::NotFound | ClusterSeen::Denied(_) | ClusterSeen::NotReady(_) => None,
+    let cluster_id = match &observed.cluster {
+        ClusterState::Ready { id, .. } => Some(id),
+        ClusterState::NotFound | ClusterState::Denied(_) | ClusterState::NotReady(_) => None,
     };
     let is_new_cluster =
         old.cluster_id.as_ref().zip(cluster_id).is_some_and(|(old, new)| old != new);
-    let refused = outcome.failure.as_ref().or(plan.refusals.first());
-    let is_ours = !refused.is_some_and(|it| {
+    let rejection = outcome.failure.as_ref().or(plan.rejections.first());
+    let is_owned = !rejection.is_some_and(|it| {
         matches!(it.reason, TopicReason::Conflict | TopicReason::RecreatedExternally)
     });
     // The recorded id lets a deletion delete the topic, so a resource that failed to adopt one must not get it.
-    let is_managed = old.topic_id.is_some() || refused.is_none() || has_created(outcome);
-    if let Some(facts) = seen.topic.as_ref().filter(|_| is_ours && is_managed && !topic.spec.paused)
+    let is_managed = old.topic_id.is_some() || rejection.is_none() || has_created(outcome);
+    if let Some(description) =
+        observed.topic.as_ref().filter(|_| is_owned && is_managed && !topic.spec.paused)
     {
-        status.topic_id = Some(facts.id.clone());
+        status.topic_id = Some(description.id.clone());
         status.cluster_id = cluster_id.cloned();
         status.creating = false;
-        status.partitions = Some(facts.partitions);
-        status.replicas = Some(facts.replicas);
-        status.moving_partitions = (seen.moving > 0).then_some(seen.moving);
-        note_leftovers(&mut status, topic, seen, now);
+        status.partitions = Some(description.partitions);
+        status.replicas = Some(description.replicas);
+        status.moving_partitions = (observed.reassigning > 0).then_some(observed.reassigning);
+        record_leftover_config(&mut status, topic, observed, now);
     }
-    let is_gone = seen.topic.is_none()
+    let is_deleted = observed.topic.is_none()
         && old.topic_id.is_some()
-        && refused.is_none()
+        && rejection.is_none()
         && !topic.spec.paused
         && topic.metadata.deletion_timestamp.is_none();
-    if is_gone {
+    if is_deleted {
         status.topic_id = None;
         // It is created again. If brokers were only late to show it, it is this resource's own all the same.
         status.creating = topic.spec.existing == ExistingPolicy::Fail;
@@ -62,14 +63,15 @@ pub fn status(
         status.leftover_config.clear();
         conditions::clear(&mut status.conditions, CONFIG_LEFTOVER);
     }
-    let is_there_none = matches!(seen.cluster, ClusterSeen::Ready { .. }) && seen.topic.is_none();
-    if is_there_none && old.topic_id.is_none() && !topic.spec.paused {
+    let is_absent =
+        matches!(observed.cluster, ClusterState::Ready { .. }) && observed.topic.is_none();
+    if is_absent && old.topic_id.is_none() && !topic.spec.paused {
         // What was refused was not created: one that appears is somebody else's.
-        let goes_on = refused.is_none() || outcome.may_have_created;
-        status.creating = goes_on && topic.spec.existing == ExistingPolicy::Fail;
+        let is_creating = rejection.is_none() || outcome.may_have_created;
+        status.creating = is_creating && topic.spec.existing == ExistingPolicy::Fail;
     }
-    let mut drifted = drifted(topic, &old, outcome);
-    if is_gone {
+    let mut drifted = drifted_keys(topic, &old, outcome);
+    if is_deleted {
         drifted.push(DELETED.to_owned());
     }
     if !drifted.is_empty() {
@@ -79,15 +81,15 @@ pub fn status(
             keys: drifted.into_iter().take(MAX_DRIFT_KEYS).collect(),
         });
     }
-    let (reason, mut message) = verdict(topic, &old, &status, refused, outcome);
+    let (reason, mut message) = ready_reason(topic, &old, &status, rejection, outcome);
     let was_deleted = old.drift.is_some_and(|drift| drift.keys.iter().any(|key| key == DELETED));
-    if was_deleted && is_there_none && refused.is_some() {
+    if was_deleted && is_absent && rejection.is_some() {
         message =
             format!("the topic and its records are gone, and it cannot be recreated: {message}");
     }
     set_conditions(&mut status, topic, reason, &message, now);
     // Only a successful creation proves the deletion: a lagging broker may just have omitted the topic.
-    if was_deleted && outcome.done.iter().any(|step| matches!(step, Step::Create(_))) {
+    if was_deleted && outcome.applied.iter().any(|step| matches!(step, Step::Create(_))) {
         conditions::clear(&mut status.conditions, RECORDS_LOST);
         conditions::set(&mut status.conditions, records_lost(topic, is_new_cluster, now));
     }
@@ -95,23 +97,23 @@ pub fn status(
 }
 
 fn has_created(outcome: &Outcome) -> bool {
-    outcome.created_earlier || outcome.done.iter().any(|step| matches!(step, Step::Create(_)))
+    outcome.created_earlier || outcome.applied.iter().any(|step| matches!(step, Step::Create(_)))
 }
 
 /// `Merge` does not reset a setting that was removed from the spec: a shorter default retention would delete records.
-fn note_leftovers(status: &mut TopicStatus, topic: &Topic, seen: &Observed, now: Now) {
+fn record_leftover_config(status: &mut TopicStatus, topic: &Topic, observed: &Observed, now: Now) {
     let Ok(declared) = super::settings(&topic.spec) else { return };
-    let is_left = |key: &&String| {
+    let is_leftover = |key: &&String| {
         topic.spec.config_policy == crds::topic::ConfigPolicy::Merge
             && !declared.contains_key(*key)
             && !topic.spec.unmanaged_config.contains(key)
-            && seen.config.get(*key).is_some_and(|it| it.is_own)
+            && observed.config.get(*key).is_some_and(|it| it.is_override)
     };
     status.leftover_config = status
         .leftover_config
         .iter()
         .chain(&status.managed_config)
-        .filter(is_left)
+        .filter(is_leftover)
         .cloned()
         .collect();
     status.managed_config = declared.into_keys().collect();
@@ -134,15 +136,15 @@ fn note_leftovers(status: &mut TopicStatus, topic: &Topic, seen: &Observed, now:
 }
 
 fn records_lost(topic: &Topic, is_new_cluster: bool, now: Now) -> Condition {
-    let (name, at) = (topic.topic_name(), now.rfc3339());
+    let (name, timestamp) = (topic.topic_name(), now.rfc3339());
     let (reason, message) = if is_new_cluster {
         let message = format!(
-            "the Cluster was recreated without its data, so topic {name} was created empty at {at}"
+            "the Cluster was recreated without its data, so topic {name} was created empty at {timestamp}"
         );
         (TopicReason::ClusterRecreated, message)
     } else {
         let message = format!(
-            "topic {name} was deleted outside of this resource and recreated empty at {at}; hint: \
+            "topic {name} was deleted outside of this resource and recreated empty at {timestamp}; hint: \
              search the broker logs for the client that deleted it"
         );
         (TopicReason::DeletedExternally, message)
@@ -157,18 +159,18 @@ fn records_lost(topic: &Topic, is_new_cluster: bool, now: Now) -> Condition {
     }
 }
 
-fn verdict(
+fn ready_reason(
     topic: &Topic,
     old: &TopicStatus,
     new: &TopicStatus,
-    refused: Option<&Refused>,
+    rejection: Option<&Rejection>,
     outcome: &Outcome,
 ) -> (TopicReason, String) {
     if topic.spec.paused {
         return (TopicReason::Paused, "spec.paused is true".to_owned());
     }
-    if let Some(refused) = refused {
-        return (refused.reason, refused.message.clone());
+    if let Some(rejection) = rejection {
+        return (rejection.reason, rejection.message.clone());
     }
     if topic.metadata.deletion_timestamp.is_some() {
         return (TopicReason::Deleting, String::new());
@@ -180,13 +182,14 @@ fn verdict(
         };
         return (TopicReason::Syncing, message.to_owned());
     }
-    let has_begun = outcome.done.iter().any(|step| matches!(step, Step::SetReplicas { .. }));
-    if let Some(moving) = new.moving_partitions {
-        let message =
-            format!("{moving} partitions are being reassigned to change the replication factor");
+    let has_started = outcome.applied.iter().any(|step| matches!(step, Step::SetReplicas { .. }));
+    if let Some(reassigning) = new.moving_partitions {
+        let message = format!(
+            "{reassigning} partitions are being reassigned to change the replication factor"
+        );
         return (TopicReason::MovingReplicas, message);
     }
-    if has_begun {
+    if has_started {
         return (TopicReason::MovingReplicas, "started changing the replication factor".to_owned());
     }
     let name = topic.topic_name();
@@ -197,17 +200,17 @@ fn verdict(
             let keys = new.drift.as_ref().map(|it| it.keys.join(", ")).unwrap_or_default();
             (TopicReason::DriftCorrected, format!("reverted external changes: {keys}"))
         }
-        (false, Some(_)) => settled(old, outcome),
+        (false, Some(_)) => unchanged_reason(old, outcome),
     }
 }
 
 /// Nothing happened: what was said last goes on being true, unless it was a refusal.
-fn settled(old: &TopicStatus, outcome: &Outcome) -> (TopicReason, String) {
+fn unchanged_reason(old: &TopicStatus, outcome: &Outcome) -> (TopicReason, String) {
     let last = conditions::get(&old.conditions, READY);
-    let lasting = [TopicReason::Created, TopicReason::Adopted, TopicReason::DriftCorrected];
-    for reason in lasting {
+    let sticky_reasons = [TopicReason::Created, TopicReason::Adopted, TopicReason::DriftCorrected];
+    for reason in sticky_reasons {
         if let Some(last) =
-            last.filter(|it| it.reason == reason.as_str() && outcome.done.is_empty())
+            last.filter(|it| it.reason == reason.as_str() && outcome.applied.is_empty())
         {
             return (reason, last.message.clone());
         }
@@ -217,20 +220,20 @@ fn settled(old: &TopicStatus, outcome: &Outcome) -> (TopicReason, String) {
 
 /// The settings that somebody else changed: those corrected although the spec is the one that was last
 /// made true.
-fn drifted(topic: &Topic, old: &TopicStatus, outcome: &Outcome) -> Vec<String> {
-    let was_true = old.observed_generation == topic.metadata.generation
+fn drifted_keys(topic: &Topic, old: &TopicStatus, outcome: &Outcome) -> Vec<String> {
+    let was_in_sync = old.observed_generation == topic.metadata.generation
         && conditions::get(&old.conditions, READY)
             .is_some_and(|it| it.status == ConditionStatus::True);
-    if !was_true {
+    if !was_in_sync {
         return Vec::new();
     }
     let keys = |step: &Step| match step {
         Step::SetConfig(changes) => changes.keys().cloned().collect(),
         Step::AddPartitions { .. } => vec!["partitions".to_owned()],
         Step::SetReplicas { .. } => vec!["replicas".to_owned()],
-        Step::Create(_) | Step::Delete { .. } | Step::Release => Vec::new(),
+        Step::Create(_) | Step::Delete { .. } | Step::RemoveFinalizer => Vec::new(),
     };
-    outcome.done.iter().flat_map(keys).collect()
+    outcome.applied.iter().flat_map(keys).collect()
 }
 
 fn set_conditions(
@@ -265,17 +268,17 @@ fn set_conditions(
         | R::RecreatedExternally => (false, false, true),
         R::Paused => (status.topic_id.is_some(), false, false),
     };
-    let condition = |type_: &str, holds: bool| Condition {
+    let condition = |type_: &str, is_true: bool| Condition {
         type_: type_.to_owned(),
-        status: holds.into(),
+        status: is_true.into(),
         reason: reason.as_str().to_owned(),
         message: message.chars().take(1024).collect(),
         observed_generation: topic.metadata.generation,
         last_transition_time: now.rfc3339(),
     };
     conditions::set(&mut status.conditions, condition(READY, ready));
-    for (type_, holds) in [(RECONCILING, reconciling), (STALLED, stalled)] {
-        if holds {
+    for (type_, is_true) in [(RECONCILING, reconciling), (STALLED, stalled)] {
+        if is_true {
             conditions::set(&mut status.conditions, condition(type_, true));
         } else {
             conditions::clear(&mut status.conditions, type_);

@@ -30,7 +30,7 @@ pub(crate) struct Access {
 }
 
 impl Access {
-    pub(super) fn of(spec: &UserSpec, grant: Option<&NamespaceGrant>) -> Self {
+    pub(super) fn from_spec(spec: &UserSpec, grant: Option<&NamespaceGrant>) -> Self {
         let mut access =
             Self { acls: acls(spec), quotas: quotas(spec.quotas.as_ref()), problem: None };
         let Some(grant) = grant else { return access };

@@ -14,15 +14,15 @@ use super::access;
 use super::credential::Password;
 use super::{Access, Problem};
 use crate::now::Now;
-use crate::security::principal::{HASHES, QUOTA_KEYS, is_disabled, of_principal, quota_entity};
+use crate::security::principal::{HASHES, QUOTA_KEYS, is_disabled, principal_filter, quota_entity};
 
 /// Passwords cannot be read back, so they are stored again this often to revert external changes.
-const RESTORE_EVERY: Duration = Duration::from_secs(600);
+const PASSWORD_REFRESH_INTERVAL: Duration = Duration::from_secs(600);
 
 /// The password that was stored last.
 pub(crate) struct StoredPassword {
     password: Password,
-    at: Duration,
+    stored_at: Duration,
 }
 
 pub(crate) async fn set_password(
@@ -33,9 +33,9 @@ pub(crate) async fn set_password(
     now: Now,
 ) -> Result<(), Problem> {
     let name = user.username();
-    let is_recent = stored
-        .as_ref()
-        .is_some_and(|it| it.password == password && now.tick < it.at + RESTORE_EVERY);
+    let is_recent = stored.as_ref().is_some_and(|it| {
+        it.password == password && now.tick < it.stored_at + PASSWORD_REFRESH_INTERVAL
+    });
     if is_recent && admin.describe_credentials(Some(&name)).await?.len() == HASHES.len() {
         return Ok(());
     }
@@ -50,7 +50,7 @@ pub(crate) async fn set_password(
         };
         admin.set_credential(&credential).await?;
     }
-    *stored = Some(StoredPassword { password, at: now.tick });
+    *stored = Some(StoredPassword { password, stored_at: now.tick });
     Ok(())
 }
 
@@ -77,12 +77,15 @@ pub(crate) async fn set_access(
 /// Adds before it removes, so that replacing an ACL neither interrupts a client nor lifts a denial.
 async fn set_acls(admin: &Admin, user: &User, access: &Access) -> Result<(), client::Error> {
     let principal = user.principal();
-    let wanted: BTreeSet<Acl> = access.acls.iter().map(|it| to_wire(it, &principal)).collect();
-    let current = BTreeSet::from_iter(admin.describe_acls(&of_principal(&user.into())).await?);
+    let desired: BTreeSet<Acl> = access.acls.iter().map(|it| to_wire(it, &principal)).collect();
+    let current = BTreeSet::from_iter(admin.describe_acls(&principal_filter(&user.into())).await?);
     let mut created = Ok(());
     for permission in [Permission::Deny, Permission::Allow] {
-        let missing: Vec<Acl> =
-            wanted.difference(&current).filter(|it| it.permission == permission).cloned().collect();
+        let missing: Vec<Acl> = desired
+            .difference(&current)
+            .filter(|it| it.permission == permission)
+            .cloned()
+            .collect();
         if created.is_ok() && !missing.is_empty() {
             created = admin.create_acls(&missing).await;
         }
@@ -91,7 +94,7 @@ async fn set_acls(admin: &Admin, user: &User, access: &Access) -> Result<(), cli
     let may_remove = |it: &&Acl| created.is_ok() || it.permission == Permission::Allow;
     let is_transient = created.as_ref().is_err_and(client::Error::is_retriable);
     let obsolete: Vec<AclFilter> =
-        current.difference(&wanted).filter(may_remove).cloned().map(AclFilter::from).collect();
+        current.difference(&desired).filter(may_remove).cloned().map(AclFilter::from).collect();
     if !obsolete.is_empty() && !is_transient {
         admin.delete_acls(&obsolete).await?;
     }

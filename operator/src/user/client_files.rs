@@ -26,7 +26,7 @@ pub(super) fn files(
     directory: &str,
 ) -> Data {
     let put =
-        |into: &mut Data, key: &str, value: &str| into.insert(key.to_owned(), value.to_owned());
+        |data: &mut Data, key: &str, value: &str| data.insert(key.to_owned(), value.to_owned());
     let mut files = Data::new();
     put(&mut files, "bootstrap.servers", &endpoint.bootstrap);
     put(&mut files, "security.protocol", endpoint.protocol);

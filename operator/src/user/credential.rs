@@ -67,7 +67,7 @@ impl Credentials<'_> {
             CredentialType::External => return Ok(None),
         };
         let endpoint = self.endpoint(type_).await?;
-        let mut secret = OwnedSecret::of_user(self.platform, user).await?;
+        let mut secret = OwnedSecret::for_user(self.platform, user).await?;
         let stored =
             secret.state::<State>()?.filter(|it| requested.is_none() || it.rotation == *requested);
         let rotation = requested.clone().or_else(|| stored.as_ref()?.rotation.clone());
@@ -118,7 +118,7 @@ impl Credentials<'_> {
     ) -> Result<KeyPair, Problem> {
         let _guard = self.platform.ledger_lock().lock().await;
         let mut secret = self.cluster_secret(client_ca_secret_name).await?;
-        let mut ca: Authority = secret.state()?.ok_or_else(no_ca)?;
+        let mut ca: Authority = secret.state()?.ok_or_else(missing_ca_error)?;
         let (username, no_names) = (self.user.username(), BTreeSet::new());
         let is_valid = |it: &KeyPair| ca.ledger.is_valid(&username, &it.sha256);
         let is_current =
@@ -165,7 +165,7 @@ impl Credentials<'_> {
             };
         };
         let namespace = crds::resource::key(Kind::User, &self.user.metadata).namespace;
-        let secret = secret::referenced(self.platform, &namespace, &reference.name).await?;
+        let secret = secret::read_referenced(self.platform, &namespace, &reference.name).await?;
         let text = secret.require(&reference.key)?;
         if text.len() > PASSWORD_BYTES_MAX || text.trim() != text || text.contains(char::is_control)
         {
@@ -181,12 +181,13 @@ impl Credentials<'_> {
     }
 
     async fn endpoint(&self, type_: AuthenticationType) -> Result<Endpoint, Problem> {
-        let (cluster, wanted) = (self.cluster, self.user.spec.listener.as_ref());
+        let (cluster, listener_name) = (self.cluster, self.user.spec.listener.as_ref());
         let key = crds::resource::key(Kind::Cluster, &cluster.metadata);
         let mut suitable =
             cluster.spec.listeners.iter().filter(|it| it.authentication_type() == Some(type_));
-        let Some(listener) = suitable.find(|it| wanted.is_none_or(|name| *name == it.name)) else {
-            let named = wanted.map(|name| format!(" named {name}")).unwrap_or_default();
+        let Some(listener) = suitable.find(|it| listener_name.is_none_or(|name| *name == it.name))
+        else {
+            let named = listener_name.map(|name| format!(" named {name}")).unwrap_or_default();
             let type_ = serde_json::json!(type_);
             let message = format!("{key} has no listener{named} with authentication.type {type_}");
             return Err(Problem::new(UserReason::ListenerNotFound, message));
@@ -202,12 +203,12 @@ impl Credentials<'_> {
         let ca = match &listener.certificate_secret_name {
             _ if !listener.tls => None,
             Some(name) => {
-                let secret = secret::referenced(self.platform, &key.namespace, name).await?;
+                let secret = secret::read_referenced(self.platform, &key.namespace, name).await?;
                 secret.require("ca.crt").ok().map(str::to_owned)
             }
             None => {
                 let secret = self.cluster_secret(cluster_ca_secret_name).await?;
-                let ca: Authority = secret.state()?.ok_or_else(no_ca)?;
+                let ca: Authority = secret.state()?.ok_or_else(missing_ca_error)?;
                 newest_ca = Some(ca.newest().sha256.clone());
                 Some(ca.public_bundle())
             }
@@ -226,11 +227,11 @@ impl Credentials<'_> {
 
     async fn cluster_secret(&self, name: fn(&str) -> String) -> Result<OwnedSecret<'_>, Problem> {
         let name = name(&self.cluster.name_any());
-        Ok(OwnedSecret::of_cluster(self.platform, self.cluster, name).await?)
+        Ok(OwnedSecret::for_cluster(self.platform, self.cluster, name).await?)
     }
 }
 
-fn no_ca() -> Problem {
+fn missing_ca_error() -> Problem {
     Problem::new(UserReason::ClusterNotReady, "the Cluster's CAs have not been created yet")
 }
 

@@ -8,7 +8,7 @@ use super::{Access, Problem};
 use crate::tenancy::claim;
 
 /// The longest common name of a certificate.
-const COMMON_NAME_MAX: usize = 64;
+const MAX_COMMON_NAME_LEN: usize = 64;
 
 /// What to do.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -20,7 +20,7 @@ pub(crate) enum Plan {
     /// Remove whatever the User was given, and report why.
     Revoke(Problem),
     /// Change nothing, and give up any claim.
-    Refuse(Problem),
+    Reject(Problem),
     /// Let the resource go.
     Delete { must_revoke: bool },
 }
@@ -29,28 +29,28 @@ pub(crate) enum Plan {
 pub(crate) fn plan<'a>(
     user: &User,
     cluster: &Cluster,
-    rivals: impl Iterator<Item = &'a Resource>,
+    conflicting: impl Iterator<Item = &'a Resource>,
 ) -> Plan {
     let resource = Resource::User(Box::new(user.clone()));
     // A User that is no longer admitted keeps its claim until it has been revoked.
-    let rivals = rivals.filter(|it| {
+    let conflicting = conflicting.filter(|it| {
         claim::is_held(it) || matches!(it, Resource::User(it) if admit(it, cluster).is_ok())
     });
-    let holder = claim::holder(&resource, rivals);
+    let holder = claim::holder(&resource, conflicting);
     let is_holder = claim::is_held(&resource) && holder.is_none();
     if user.metadata.deletion_timestamp.is_some() {
         return Plan::Delete { must_revoke: is_holder };
     }
     match (admit(user, cluster), holder) {
         (Err(problem), _) if is_holder => Plan::Revoke(problem),
-        (Err(problem), _) => Plan::Refuse(problem),
-        (Ok(_), Some(holder)) => Plan::Refuse(Problem::new(
+        (Err(problem), _) => Plan::Reject(problem),
+        (Ok(_), Some(holder)) => Plan::Reject(Problem::new(
             UserReason::Conflict,
             claim::conflict_message(&resource, &holder),
         )),
-        (Ok(grant), None) if is_holder => Plan::Sync(Access::of(&user.spec, grant)),
+        (Ok(grant), None) if is_holder => Plan::Sync(Access::from_spec(&user.spec, grant)),
         // Without ACLs, a credential would give full access.
-        (Ok(Some(_)), None) if !enforces_acls(cluster) => Plan::Refuse(Problem::new(
+        (Ok(Some(_)), None) if !enforces_acls(cluster) => Plan::Reject(Problem::new(
             UserReason::ClusterNotReady,
             "the Cluster does not enforce ACLs yet",
         )),
@@ -64,9 +64,9 @@ fn enforces_acls(cluster: &Cluster) -> bool {
 
 /// Checks that the User may exist, and returns the limits of its namespace if it has any.
 fn admit<'a>(user: &User, cluster: &'a Cluster) -> Result<Option<&'a NamespaceGrant>, Problem> {
-    if let Some(why) = invalid_name(user) {
+    if let Some(reason) = invalid_name(user) {
         let message = format!(
-            "the user name {:?} {why}; hint: recreate the User with another spec.username",
+            "the user name {:?} {reason}; hint: recreate the User with another spec.username",
             user.username()
         );
         return Err(Problem::new(UserReason::InvalidSpec, message));
@@ -104,7 +104,7 @@ fn invalid_name(user: &User) -> Option<&'static str> {
         CredentialType::External => None,
         _ if name == "ANONYMOUS" => Some("is reserved"),
         _ if !is_plain => Some("may contain only letters, digits and ._@-"),
-        CredentialType::Tls if name.len() > COMMON_NAME_MAX => {
+        CredentialType::Tls if name.len() > MAX_COMMON_NAME_LEN => {
             Some("exceeds the 64 characters that a certificate allows")
         }
         CredentialType::Tls | CredentialType::Scram => None,

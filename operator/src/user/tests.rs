@@ -68,11 +68,11 @@ fn another_namespace_gets_only_what_the_cluster_grants() {
 }
 
 #[test]
-fn a_namespaces_quota_is_the_default_and_the_maximum() {
-    for (asked, expected) in
+fn a_namespace_quota_is_the_default_and_the_maximum() {
+    for (requested, expected) in
         [(None, 1024), (Some("100"), 100), (Some("1Mi"), 1024), (Some("99Ei"), 1024)]
     {
-        let access = access("shop", json!({ "quotas": { "producerByteRate": asked } }));
+        let access = access("shop", json!({ "quotas": { "producerByteRate": requested } }));
         assert_eq!(access.quotas["producer_byte_rate"], expected);
     }
 }
@@ -90,7 +90,7 @@ fn another_namespace_cannot_choose_its_principal() {
         let mut user = user(namespace, "app", json!({ "username": name }));
         assert!(matches!(plan(&user, &cluster(), [].iter()), Plan::Revoke(_)), "{name}");
         user.status = None;
-        assert!(matches!(plan(&user, &cluster(), [].iter()), Plan::Refuse(_)), "{name}");
+        assert!(matches!(plan(&user, &cluster(), [].iter()), Plan::Reject(_)), "{name}");
     }
 }
 
@@ -99,7 +99,7 @@ fn a_second_resource_neither_changes_nor_deletes_a_principal() {
     let holder = Resource::User(Box::new(user("kafka", "z", json!({ "username": "app" }))));
     let mut second = User { status: None, ..user("kafka", "app", json!({})) };
     let planned = plan(&second, &cluster(), [&holder].into_iter());
-    assert!(matches!(planned, Plan::Refuse(Problem { reason: UserReason::Conflict, .. })));
+    assert!(matches!(planned, Plan::Reject(Problem { reason: UserReason::Conflict, .. })));
     second.metadata.deletion_timestamp = serde_json::from_value(json!("2026-01-01T00:00:00Z")).ok();
     assert_eq!(
         plan(&second, &cluster(), [&holder].into_iter()),
@@ -112,8 +112,9 @@ fn users_of_a_namespace_with_limits_cannot_create_or_grow_topics() {
     let mut cluster = cluster();
     let grants = &mut cluster.spec.authorization.as_mut().expect("it has grants").namespaces;
     grants[0].limits = Some(crds::security::NamespaceLimits::default());
-    let all = json!({ "acls": [{ "resource": "Topic", "name": "orders", "operations": ["All"] }] });
-    let Plan::Sync(access) = plan(&user("shop", "app", all), &cluster, [].iter()) else {
+    let spec =
+        json!({ "acls": [{ "resource": "Topic", "name": "orders", "operations": ["All"] }] });
+    let Plan::Sync(access) = plan(&user("shop", "app", spec), &cluster, [].iter()) else {
         panic!("the User is refused");
     };
     let operations: Vec<_> = access.acls.iter().map(|it| format!("{:?}", it.operation)).collect();

@@ -17,11 +17,13 @@ use crds::cluster::ListenerStatus;
 use crds::consumer_group::{GroupState, GroupType};
 use crds::{Cluster, Key, Kind, Resource};
 use operator::kafka::{
-    Admin, AdminError, Asked, ChangedTopics, ClusterFacts, GroupFacts, GroupReset, NewTopic,
-    OffsetAt, Partition, Refusal, ResetDone, RestartVerdict, Setting, ShareOffset, Standing,
-    TopicFacts, TopicSize,
+    Admin, AdminError, AdminFuture, ChangedTopics, ClusterDescription, GroupDescription,
+    GroupReset, NewTopic, OffsetAt, Partition, QuorumStatus, RejectionKind, ResetResult,
+    RestartCheckResult, Setting, ShareOffset, TopicDescription, TopicSize,
 };
-use operator::platform::{Event, Limits, Platform, PlatformError, Resources, Running, Working};
+use operator::platform::{
+    Event, Limits, Platform, PlatformError, PlatformFuture, Resources, RunningBrokers,
+};
 use operator::{Now, Reconciler};
 
 /// One topic of the model.
@@ -31,7 +33,7 @@ pub(crate) struct ModelTopic {
     pub(crate) partitions: i32,
     pub(crate) replicas: i32,
     /// Looks until its replicas have moved.
-    pub(crate) moving: i32,
+    pub(crate) reassignment_polls: i32,
     pub(crate) config: BTreeMap<String, String>,
     /// Start and end of every partition's log.
     pub(crate) log: (i64, i64),
@@ -43,7 +45,7 @@ pub(crate) struct ModelGroup {
     pub(crate) kind: GroupType,
     pub(crate) members: i32,
     pub(crate) committed: BTreeMap<Partition, i64>,
-    pub(crate) journal: BTreeMap<String, ResetDone>,
+    pub(crate) reset_history: BTreeMap<String, ResetResult>,
     /// How many resets were carried out, whatever their token.
     pub(crate) resets: usize,
 }
@@ -67,7 +69,7 @@ pub(crate) enum Fault {
     /// The request is lost.
     Request,
     /// It is carried out, and the answer is lost.
-    Answer,
+    Response,
 }
 
 /// The port to the model.
@@ -77,118 +79,122 @@ pub(crate) struct Model {
     pub(crate) calls: Cell<usize>,
     pub(crate) fault: Cell<Option<(usize, Fault)>>,
     /// From this call on nobody answers.
-    pub(crate) silent_from: Cell<Option<usize>>,
+    pub(crate) unreachable_from: Cell<Option<usize>>,
 }
 
 impl Model {
     fn call<T: 'static>(
         &self,
-        work: impl FnOnce(&mut State) -> Result<T, AdminError>,
-    ) -> Asked<'_, T> {
-        let at = self.calls.get();
-        self.calls.set(at + 1);
-        let fault = self.fault.get().filter(|(when, _)| *when == at).map(|(_, fault)| fault);
+        operation: impl FnOnce(&mut State) -> Result<T, AdminError>,
+    ) -> AdminFuture<'_, T> {
+        let index = self.calls.get();
+        self.calls.set(index + 1);
+        let fault = self
+            .fault
+            .get()
+            .filter(|(fault_index, _)| *fault_index == index)
+            .map(|(_, fault)| fault);
         let lost = || AdminError::Unreachable("the model lost it".to_owned());
-        if self.silent_from.get().is_some_and(|from| at >= from) {
+        if self.unreachable_from.get().is_some_and(|from| index >= from) {
             return Box::pin(std::future::ready(Err(lost())));
         }
         let result = match fault {
             Some(Fault::Request) => Err(lost()),
-            Some(Fault::Answer) => {
-                let _ = work(&mut self.state.borrow_mut());
+            Some(Fault::Response) => {
+                let _ = operation(&mut self.state.borrow_mut());
                 Err(lost())
             }
-            None => work(&mut self.state.borrow_mut()),
+            None => operation(&mut self.state.borrow_mut()),
         };
         Box::pin(std::future::ready(result))
     }
 }
 
 fn unknown_topic<T>() -> Result<T, AdminError> {
-    Err(AdminError::refused(Refusal::UnknownTopic, "no such topic"))
+    Err(AdminError::rejected(RejectionKind::UnknownTopic, "no such topic"))
 }
 
 impl Admin for Model {
-    fn describe_cluster(&self) -> Asked<'_, ClusterFacts> {
+    fn describe_cluster(&self) -> AdminFuture<'_, ClusterDescription> {
         self.call(|state| {
             let cluster_id = state.cluster_id.clone().unwrap_or_else(|| "model".to_owned());
-            Ok(ClusterFacts { cluster_id, brokers: vec![0] })
+            Ok(ClusterDescription { cluster_id, brokers: vec![0] })
         })
     }
 
-    fn standing(&self) -> Asked<'_, Standing> {
-        self.call(|_| Ok(Standing::default()))
+    fn quorum_status(&self) -> AdminFuture<'_, QuorumStatus> {
+        self.call(|_| Ok(QuorumStatus::default()))
     }
 
-    fn take_lease(&self, _: i32) -> Asked<'_, ()> {
+    fn acquire_lease(&self, _: i32) -> AdminFuture<'_, ()> {
         self.call(|_| Ok(()))
     }
 
-    fn give_lease_back(&self, _: i32) -> Asked<'_, ()> {
+    fn release_lease(&self, _: i32) -> AdminFuture<'_, ()> {
         self.call(|_| Ok(()))
     }
 
-    fn restart_check(&self, _: i32) -> Asked<'_, RestartVerdict> {
-        self.call(|_| Ok(RestartVerdict { is_ok: true, ..RestartVerdict::default() }))
+    fn restart_check(&self, _: i32) -> AdminFuture<'_, RestartCheckResult> {
+        self.call(|_| Ok(RestartCheckResult { is_ok: true, ..RestartCheckResult::default() }))
     }
 
-    fn empty(&self, _: BTreeSet<i32>, _: BTreeSet<i32>) -> Asked<'_, Option<String>> {
+    fn drain(&self, _: BTreeSet<i32>, _: BTreeSet<i32>) -> AdminFuture<'_, Option<String>> {
         self.call(|_| Ok(None))
     }
 
-    fn give_votes(&self, _: BTreeSet<i32>) -> Asked<'_, ()> {
+    fn add_voters(&self, _: BTreeSet<i32>) -> AdminFuture<'_, ()> {
         self.call(|_| Ok(()))
     }
 
-    fn keep(&self, _: i32) -> Asked<'_, ()> {
+    fn cancel_drain(&self, _: i32) -> AdminFuture<'_, ()> {
         self.call(|_| Ok(()))
     }
 
-    fn forget(&self, _: i32, _: i64) -> Asked<'_, ()> {
+    fn unregister(&self, _: i32, _: i64) -> AdminFuture<'_, ()> {
         self.call(|_| Ok(()))
     }
 
-    fn widest_topic(&self) -> Asked<'_, Option<(String, i32)>> {
+    fn most_replicated_topic(&self) -> AdminFuture<'_, Option<(String, i32)>> {
         self.call(|_| Ok(None))
     }
 
-    fn bucket(&self) -> Asked<'_, Result<String, String>> {
+    fn bucket_health(&self) -> AdminFuture<'_, Result<String, String>> {
         self.call(|_| Ok(Ok(String::new())))
     }
 
-    fn imbalance(&self) -> Asked<'_, usize> {
+    fn imbalance(&self) -> AdminFuture<'_, usize> {
         self.call(|_| Ok(0))
     }
 
-    fn balance(&self) -> Asked<'_, ()> {
+    fn balance(&self) -> AdminFuture<'_, ()> {
         self.call(|_| Ok(()))
     }
 
-    fn newer_level(&self) -> Asked<'_, Option<i16>> {
+    fn pending_level(&self) -> AdminFuture<'_, Option<i16>> {
         self.call(|_| Ok(None))
     }
 
-    fn finalize(&self, _: i16) -> Asked<'_, ()> {
+    fn finalize(&self, _: i16) -> AdminFuture<'_, ()> {
         self.call(|_| Ok(()))
     }
 
-    fn live_settings(&self) -> Asked<'_, BTreeMap<String, String>> {
+    fn dynamic_config(&self) -> AdminFuture<'_, BTreeMap<String, String>> {
         self.call(|_| Ok(BTreeMap::new()))
     }
 
-    fn alter_live_settings(&self, _: BTreeMap<String, Option<String>>) -> Asked<'_, ()> {
+    fn alter_dynamic_config(&self, _: BTreeMap<String, Option<String>>) -> AdminFuture<'_, ()> {
         self.call(|_| Ok(()))
     }
 
-    fn limit_storage(&self, _: i32, _: i64) -> Asked<'_, ()> {
+    fn set_storage_limit(&self, _: i32, _: i64) -> AdminFuture<'_, ()> {
         self.call(|_| Ok(()))
     }
 
-    fn check_settings(&self, _: BTreeMap<String, String>) -> Asked<'_, ()> {
+    fn validate_broker_config(&self, _: BTreeMap<String, String>) -> AdminFuture<'_, ()> {
         self.call(|_| Ok(()))
     }
 
-    fn changed_topics(&self, since: i64) -> Asked<'_, ChangedTopics> {
+    fn changed_topics(&self, since: i64) -> AdminFuture<'_, ChangedTopics> {
         self.call(|state| {
             let before = usize::try_from(since - 1).ok().map(|at| &state.versions[at]);
             let names = before.map(|before| {
@@ -196,15 +202,18 @@ impl Admin for Model {
                     state.topics.iter().filter(|(name, it)| before.get(*name) != Some(it));
                 changed.map(|(name, _)| name.clone()).collect()
             });
-            let is_gone = |id: &String| state.topics.values().all(|it| it.id != *id);
+            let is_deleted = |id: &String| state.topics.values().all(|it| it.id != *id);
             let ids = before.into_iter().flatten().map(|(_, it)| it.id.clone());
-            let deleted = ids.filter(is_gone).collect();
+            let deleted = ids.filter(is_deleted).collect();
             state.versions.push(state.topics.clone());
             Ok(ChangedTopics { version: state.versions.len() as i64, names, deleted })
         })
     }
 
-    fn describe_topics(&self, names: BTreeSet<String>) -> Asked<'_, BTreeMap<String, TopicFacts>> {
+    fn describe_topics(
+        &self,
+        names: BTreeSet<String>,
+    ) -> AdminFuture<'_, BTreeMap<String, TopicDescription>> {
         self.call(|state| {
             Ok(state
                 .topics
@@ -212,9 +221,9 @@ impl Admin for Model {
                 .filter(|(name, _)| names.contains(*name))
                 .map(|(name, it)| {
                     let (partitions, replicas) = (it.partitions, it.replicas);
-                    let replicas_max = replicas + i32::from(it.moving > 0);
+                    let max_replicas = replicas + i32::from(it.reassignment_polls > 0);
                     let id = it.id.clone();
-                    (name.clone(), TopicFacts { id, partitions, replicas, replicas_max })
+                    (name.clone(), TopicDescription { id, partitions, replicas, max_replicas })
                 })
                 .collect())
         })
@@ -222,10 +231,10 @@ impl Admin for Model {
 
     fn topic_sizes<'a>(
         &'a self,
-        is_wanted: &'a dyn Fn(&str) -> bool,
-    ) -> Asked<'a, BTreeMap<String, TopicSize>> {
+        filter: &'a dyn Fn(&str) -> bool,
+    ) -> AdminFuture<'a, BTreeMap<String, TopicSize>> {
         self.call(|state| {
-            let topics = state.topics.iter().filter(|(name, _)| is_wanted(name));
+            let topics = state.topics.iter().filter(|(name, _)| filter(name));
             let size = |it: &ModelTopic| TopicSize {
                 partitions: it.partitions,
                 retention_bytes: it.config.get("retention.bytes").and_then(|it| it.parse().ok()),
@@ -234,71 +243,71 @@ impl Admin for Model {
         })
     }
 
-    fn topic_config(&self, topic: String) -> Asked<'_, BTreeMap<String, Setting>> {
+    fn topic_config(&self, topic: String) -> AdminFuture<'_, BTreeMap<String, Setting>> {
         self.call(move |state| match state.topics.get(&topic) {
             None => unknown_topic(),
             Some(it) => {
-                let mut all = BTreeMap::from([(
+                let mut config = BTreeMap::from([(
                     "retention.ms".to_owned(),
-                    Setting { value: "604800000".to_owned(), is_own: false },
+                    Setting { value: "604800000".to_owned(), is_override: false },
                 )]);
-                all.extend(it.config.iter().map(|(key, value)| {
-                    (key.clone(), Setting { value: value.clone(), is_own: true })
+                config.extend(it.config.iter().map(|(key, value)| {
+                    (key.clone(), Setting { value: value.clone(), is_override: true })
                 }));
-                Ok(all)
+                Ok(config)
             }
         })
     }
 
-    fn create_topic(&self, new: NewTopic) -> Asked<'_, ()> {
+    fn create_topic(&self, request: NewTopic) -> AdminFuture<'_, ()> {
         self.call(move |state| {
-            if state.topics.contains_key(&new.name) {
-                return Err(AdminError::refused(Refusal::TopicExists, "it exists"));
+            if state.topics.contains_key(&request.name) {
+                return Err(AdminError::rejected(RejectionKind::TopicExists, "it exists"));
             }
             state.created += 1;
             let topic = ModelTopic {
                 id: format!("id-{}", state.created),
-                partitions: new.partitions.unwrap_or(1),
-                replicas: new.replicas.unwrap_or(1),
-                moving: 0,
-                config: new.config,
+                partitions: request.partitions.unwrap_or(1),
+                replicas: request.replicas.unwrap_or(1),
+                reassignment_polls: 0,
+                config: request.config,
                 log: (0, 0),
             };
-            state.topics.insert(new.name, topic);
+            state.topics.insert(request.name, topic);
             Ok(())
         })
     }
 
-    fn create_partitions(&self, topic: String, to: i32) -> Asked<'_, ()> {
+    fn create_partitions(&self, topic: String, total: i32) -> AdminFuture<'_, ()> {
         self.call(move |state| match state.topics.get_mut(&topic) {
             None => unknown_topic(),
-            Some(it) if to <= it.partitions => {
-                Err(AdminError::refused(Refusal::InvalidPartitions, "not more than before"))
+            Some(it) if total <= it.partitions => {
+                Err(AdminError::rejected(RejectionKind::InvalidPartitions, "not more than before"))
             }
             Some(it) => {
-                it.partitions = to;
+                it.partitions = total;
                 Ok(())
             }
         })
     }
 
-    fn moving_partitions(&self, topic: String) -> Asked<'_, i32> {
+    fn reassigning_partitions(&self, topic: String) -> AdminFuture<'_, i32> {
         self.call(move |state| match state.topics.get_mut(&topic) {
             None => unknown_topic(),
-            Some(it) if it.moving > 0 => {
-                it.moving -= 1;
+            Some(it) if it.reassignment_polls > 0 => {
+                it.reassignment_polls -= 1;
                 Ok(it.partitions)
             }
             Some(_) => Ok(0),
         })
     }
 
-    fn set_replicas(&self, topic: String, to: i32) -> Asked<'_, ()> {
+    fn set_replicas(&self, topic: String, replicas: i32) -> AdminFuture<'_, ()> {
         self.call(move |state| match state.topics.get_mut(&topic) {
             None => unknown_topic(),
-            Some(it) if it.replicas == to => Ok(()),
+            Some(it) if it.replicas == replicas => Ok(()),
             Some(it) => {
-                (it.replicas, it.moving) = (to, 2);
+                (it.replicas, it.reassignment_polls) = (replicas, 2);
                 Ok(())
             }
         })
@@ -308,7 +317,7 @@ impl Admin for Model {
         &self,
         topic: String,
         changes: BTreeMap<String, Option<String>>,
-    ) -> Asked<'_, ()> {
+    ) -> AdminFuture<'_, ()> {
         self.call(move |state| match state.topics.get_mut(&topic) {
             None => unknown_topic(),
             Some(it) => {
@@ -323,7 +332,7 @@ impl Admin for Model {
         })
     }
 
-    fn delete_topic(&self, topic_id: String) -> Asked<'_, ()> {
+    fn delete_topic(&self, topic_id: String) -> AdminFuture<'_, ()> {
         self.call(move |state| {
             state.topics.retain(|_, it| it.id != topic_id);
             state.deleted.push(topic_id);
@@ -331,9 +340,9 @@ impl Admin for Model {
         })
     }
 
-    fn describe_group(&self, group: String) -> Asked<'_, Option<GroupFacts>> {
+    fn describe_group(&self, group: String) -> AdminFuture<'_, Option<GroupDescription>> {
         self.call(move |state| {
-            Ok(state.groups.get(&group).map(|it| GroupFacts {
+            Ok(state.groups.get(&group).map(|it| GroupDescription {
                 kind: it.kind,
                 state: if it.members > 0 { GroupState::Stable } else { GroupState::Empty },
                 protocol_type: "consumer".to_owned(),
@@ -343,18 +352,18 @@ impl Admin for Model {
         })
     }
 
-    fn queue_offsets(&self, group: String) -> Asked<'_, BTreeMap<Partition, ShareOffset>> {
+    fn queue_offsets(&self, group: String) -> AdminFuture<'_, BTreeMap<Partition, ShareOffset>> {
         self.call(move |state| {
             let starts = state.groups[&group].committed.clone().into_iter();
             Ok(starts
-                .map(|(at, start)| {
-                    (at, ShareOffset { start, lag: Some(1), pending_dead_letters: 0 })
+                .map(|(partition, start)| {
+                    (partition, ShareOffset { start, lag: Some(1), pending_dead_letters: 0 })
                 })
                 .collect())
         })
     }
 
-    fn create_queue(&self, group: String) -> Asked<'_, ()> {
+    fn create_queue(&self, group: String) -> AdminFuture<'_, ()> {
         self.call(move |state| {
             state
                 .groups
@@ -364,7 +373,7 @@ impl Admin for Model {
         })
     }
 
-    fn group_config(&self, group: String) -> Asked<'_, BTreeMap<String, String>> {
+    fn group_config(&self, group: String) -> AdminFuture<'_, BTreeMap<String, String>> {
         self.call(move |state| Ok(state.group_configs.get(&group).cloned().unwrap_or_default()))
     }
 
@@ -372,7 +381,7 @@ impl Admin for Model {
         &self,
         group: String,
         changes: BTreeMap<String, Option<String>>,
-    ) -> Asked<'_, ()> {
+    ) -> AdminFuture<'_, ()> {
         self.call(move |state| {
             let config = state.group_configs.entry(group).or_default();
             config.retain(|key, _| !changes.contains_key(key));
@@ -381,7 +390,7 @@ impl Admin for Model {
         })
     }
 
-    fn committed_offsets(&self, group: String) -> Asked<'_, BTreeMap<Partition, i64>> {
+    fn committed_offsets(&self, group: String) -> AdminFuture<'_, BTreeMap<Partition, i64>> {
         self.call(move |state| {
             Ok(state.groups.get(&group).map(|it| it.committed.clone()).unwrap_or_default())
         })
@@ -390,8 +399,8 @@ impl Admin for Model {
     fn offsets(
         &self,
         at: OffsetAt,
-        of: BTreeSet<Partition>,
-    ) -> Asked<'_, BTreeMap<Partition, i64>> {
+        partitions: BTreeSet<Partition>,
+    ) -> AdminFuture<'_, BTreeMap<Partition, i64>> {
         self.call(move |state| {
             let offset = |partition: &Partition| {
                 let topic = state.topics.get(&partition.topic)?;
@@ -402,58 +411,69 @@ impl Admin for Model {
                     OffsetAt::Time(ms) => (ms / 1000).clamp(topic.log.0, topic.log.1),
                 })
             };
-            Ok(of.into_iter().filter_map(|it| offset(&it).map(|at| (it, at))).collect())
+            Ok(partitions.into_iter().filter_map(|it| offset(&it).map(|at| (it, at))).collect())
         })
     }
 
-    fn timestamps(&self, of: BTreeMap<Partition, i64>) -> Asked<'_, BTreeMap<Partition, i64>> {
+    fn timestamps(
+        &self,
+        partitions: BTreeMap<Partition, i64>,
+    ) -> AdminFuture<'_, BTreeMap<Partition, i64>> {
         self.call(move |state| {
-            let written = |(partition, offset): &(Partition, i64)| {
+            let timestamp = |(partition, offset): &(Partition, i64)| {
                 let (start, end) = state.topics.get(&partition.topic)?.log;
                 let first = *offset.max(&start);
                 (first < end).then_some(first * 1000)
             };
-            let all = of.into_iter().filter_map(|it| written(&it).map(|at| (it.0, at)));
-            Ok(all.collect())
+            let timestamps =
+                partitions.into_iter().filter_map(|it| timestamp(&it).map(|at| (it.0, at)));
+            Ok(timestamps.collect())
         })
     }
 
-    fn only_markers(&self, _: BTreeMap<Partition, Range<i64>>) -> Asked<'_, BTreeSet<Partition>> {
+    fn marker_only_partitions(
+        &self,
+        _: BTreeMap<Partition, Range<i64>>,
+    ) -> AdminFuture<'_, BTreeSet<Partition>> {
         Box::pin(async { Ok(BTreeSet::new()) })
     }
 
-    fn reset_group_offsets(&self, reset: GroupReset) -> Asked<'_, ResetDone> {
+    fn reset_group_offsets(&self, reset: GroupReset) -> AdminFuture<'_, ResetResult> {
         self.call(move |state| {
             let group = state.groups.entry(reset.group).or_default();
-            if let Some(done) = group.journal.get(&reset.token) {
-                return Ok(ResetDone { already_done: true, ..done.clone() });
+            if let Some(result) = group.reset_history.get(&reset.token) {
+                return Ok(ResetResult { is_duplicate: true, ..result.clone() });
             }
             if group.members > 0 && !reset.fence {
-                return Err(AdminError::refused(Refusal::GroupNotEmpty, "it has members"));
+                return Err(AdminError::rejected(RejectionKind::GroupNotEmpty, "it has members"));
             }
-            let mut done = ResetDone::default();
-            for (partition, to) in reset.to {
+            let mut result = ResetResult::default();
+            for (partition, to) in reset.offsets {
                 let from = group.committed.insert(partition.clone(), to);
-                done.previous.insert(partition, from);
+                result.previous.insert(partition, from);
             }
             group.members = 0;
             group.resets += 1;
-            group.journal.insert(reset.token, done.clone());
-            Ok(done)
+            group.reset_history.insert(reset.token, result.clone());
+            Ok(result)
         })
     }
 
-    fn find_group_reset(&self, group: String, token: String) -> Asked<'_, Option<ResetDone>> {
+    fn find_group_reset(
+        &self,
+        group: String,
+        token: String,
+    ) -> AdminFuture<'_, Option<ResetResult>> {
         self.call(move |state| {
-            let done = state.groups.get(&group).and_then(|it| it.journal.get(&token));
-            Ok(done.map(|it| ResetDone { already_done: true, ..it.clone() }))
+            let result = state.groups.get(&group).and_then(|it| it.reset_history.get(&token));
+            Ok(result.map(|it| ResetResult { is_duplicate: true, ..it.clone() }))
         })
     }
 
-    fn delete_group(&self, group: String) -> Asked<'_, ()> {
+    fn delete_group(&self, group: String) -> AdminFuture<'_, ()> {
         self.call(move |state| match state.groups.get(&group) {
             Some(it) if it.members > 0 => {
-                Err(AdminError::refused(Refusal::GroupNotEmpty, "it has members"))
+                Err(AdminError::rejected(RejectionKind::GroupNotEmpty, "it has members"))
             }
             Some(_) | None => {
                 state.groups.remove(&group);
@@ -465,25 +485,25 @@ impl Admin for Model {
 
 /// A laptop without files: resources, statuses and brokers in memory.
 #[derive(Default)]
-pub(crate) struct Place {
+pub(crate) struct FakePlatform {
     pub(crate) model: Rc<Model>,
     pub(crate) resources: RefCell<BTreeMap<Key, Resource>>,
-    pub(crate) running: RefCell<BTreeMap<Key, Running>>,
+    pub(crate) running: RefCell<BTreeMap<Key, RunningBrokers>>,
     pub(crate) events: RefCell<Vec<Event>>,
     pub(crate) writes: Cell<usize>,
     /// The next status is lost, as if the operator died before it wrote it.
     pub(crate) lose_statuses: Cell<bool>,
     /// Clusters were deleted, and no look has shown that yet.
-    pub(crate) are_clusters_gone: Cell<bool>,
+    pub(crate) are_clusters_deleted: Cell<bool>,
 }
 
-impl Platform for Place {
+impl Platform for FakePlatform {
     fn limits(&self) -> Limits {
         Limits {
             max_brokers: 1,
-            side_by_side: 4,
-            group_figures_every: Duration::from_secs(2),
-            resync_every: Duration::from_secs(5),
+            max_concurrent_reconciles: 4,
+            lag_update_interval: Duration::from_secs(2),
+            resync_period: Duration::from_secs(5),
         }
     }
 
@@ -491,24 +511,24 @@ impl Platform for Place {
         Rc::new(self.resources.borrow().values().cloned().collect())
     }
 
-    fn brokers(&self, cluster: &Cluster) -> Option<Running> {
+    fn brokers(&self, cluster: &Cluster) -> Option<RunningBrokers> {
         self.running.borrow().get(&cluster_key(cluster)).cloned()
     }
 
-    fn run_brokers<'a>(&'a self, cluster: &'a Cluster, count: i32) -> Working<'a, ()> {
+    fn run_brokers<'a>(&'a self, cluster: &'a Cluster, count: i32) -> PlatformFuture<'a, ()> {
         let client = "client".to_owned();
         let bootstrap = "127.0.0.1:9092".to_owned();
-        let running = Running {
+        let running = RunningBrokers {
             count,
-            is_as_wanted: true,
+            is_synced: true,
             listeners: vec![ListenerStatus { name: client, bootstrap }],
-            ..Running::default()
+            ..RunningBrokers::default()
         };
         self.running.borrow_mut().insert(cluster_key(cluster), running);
         Box::pin(std::future::ready(Ok(())))
     }
 
-    fn stop_brokers<'a>(&'a self, cluster: &'a Cluster) -> Working<'a, ()> {
+    fn stop_brokers<'a>(&'a self, cluster: &'a Cluster) -> PlatformFuture<'a, ()> {
         self.running.borrow_mut().remove(&cluster_key(cluster));
         Box::pin(std::future::ready(Ok(())))
     }
@@ -521,11 +541,11 @@ impl Platform for Place {
         }
     }
 
-    fn stays<'a>(&'a self, _: &'a Key) -> Working<'a, bool> {
-        Box::pin(std::future::ready(Ok(!self.are_clusters_gone.get())))
+    fn cluster_exists<'a>(&'a self, _: &'a Key) -> PlatformFuture<'a, bool> {
+        Box::pin(std::future::ready(Ok(!self.are_clusters_deleted.get())))
     }
 
-    fn write_status<'a>(&'a self, resource: &'a Resource) -> Working<'a, ()> {
+    fn write_status<'a>(&'a self, resource: &'a Resource) -> PlatformFuture<'a, ()> {
         if self.lose_statuses.get() {
             return Box::pin(std::future::ready(Err(PlatformError::Failed("lost".to_owned()))));
         }
@@ -534,7 +554,7 @@ impl Platform for Place {
         Box::pin(std::future::ready(Ok(())))
     }
 
-    fn release<'a>(&'a self, key: &'a Key) -> Working<'a, ()> {
+    fn remove_finalizer<'a>(&'a self, key: &'a Key) -> PlatformFuture<'a, ()> {
         self.resources.borrow_mut().remove(key);
         Box::pin(std::future::ready(Ok(())))
     }
@@ -548,24 +568,24 @@ fn cluster_key(cluster: &Cluster) -> Key {
     crds::resource::key(Kind::Cluster, &cluster.metadata)
 }
 
-impl Place {
+impl FakePlatform {
     /// A place with a Cluster `demo` and whatever else `yaml` declares.
-    pub(crate) fn with(yaml: &str) -> Rc<Self> {
-        let place = Rc::new(Self::default());
-        place.apply(
+    pub(crate) fn from_yaml(yaml: &str) -> Rc<Self> {
+        let platform = Rc::new(Self::default());
+        platform.apply(
             "apiVersion: klamm.io/v1alpha1\nkind: Cluster\nmetadata: {name: demo}\nspec: {replicas: 1, \
              storage: {size: 1Gi}}\n",
         );
-        place.apply(yaml);
-        place
+        platform.apply(yaml);
+        platform
     }
 
     /// What saving a file does: specs are taken over, statuses stay, a changed spec is a new generation.
     pub(crate) fn apply(&self, yaml: &str) {
         for parsed in crds::parse(yaml, "test.yaml") {
             let mut new = parsed.expect("the test's YAML is valid");
-            let mut all = self.resources.borrow_mut();
-            let old = all.remove(&new.key());
+            let mut resources = self.resources.borrow_mut();
+            let old = resources.remove(&new.key());
             let generation = old.as_ref().and_then(|it| it.meta().generation).unwrap_or(0);
             let changed = !old.as_ref().is_some_and(|it| it.same_spec(&new));
             new.meta_mut().generation = Some(generation + i64::from(changed));
@@ -577,16 +597,16 @@ impl Place {
                 }
                 _ => {}
             }
-            all.insert(new.key(), new);
+            resources.insert(new.key(), new);
         }
     }
 
     /// What `klamm delete` does.
     pub(crate) fn delete(&self, name: &str) {
-        let stamp = serde_json::from_value(serde_json::json!("2026-11-21T09:00:00Z"));
+        let timestamp = serde_json::from_value(serde_json::json!("2026-11-21T09:00:00Z"));
         for resource in self.resources.borrow_mut().values_mut() {
             if resource.key().name == name {
-                resource.meta_mut().deletion_timestamp = stamp.as_ref().ok().cloned();
+                resource.meta_mut().deletion_timestamp = timestamp.as_ref().ok().cloned();
             }
         }
     }
@@ -638,15 +658,15 @@ pub(crate) fn run<T>(future: impl Future<Output = T>) -> T {
 }
 
 /// Passes over everything, one per second from `from` on, until two in a row do nothing; at most 20.
-pub(crate) fn settle(place: &Rc<Place>, from: u64) -> u64 {
-    let mut reconciler = Reconciler::new(place.clone());
-    let mut quiet = 0;
+pub(crate) fn settle(platform: &Rc<FakePlatform>, from: u64) -> u64 {
+    let mut reconciler = Reconciler::new(platform.clone());
+    let mut idle_passes = 0;
     for second in from..from + 20 {
         let pass = run(reconciler.reconcile_all(at(second)));
-        quiet = if pass.steps == 0 && pass.written == 0 { quiet + 1 } else { 0 };
-        if quiet == 2 {
+        idle_passes = if pass.steps == 0 && pass.written == 0 { idle_passes + 1 } else { 0 };
+        if idle_passes == 2 {
             return second;
         }
     }
-    panic!("it does not settle: {:#?}", place.resources.borrow());
+    panic!("it does not settle: {:#?}", platform.resources.borrow());
 }

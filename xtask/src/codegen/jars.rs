@@ -7,7 +7,7 @@ use std::process::Command;
 use anyhow::{Context, bail, ensure};
 
 /// The release whose messages we speak.
-const KAFKA: &str = "4.4.0";
+const KAFKA_VERSION: &str = "4.4.0";
 
 /// What is fetched: the jars that hold specifications, and what their classes need to run, because the
 /// wire oracle uses the same folder as its class path.
@@ -23,11 +23,11 @@ const ARTIFACTS: [&str; 7] = [
 
 /// The folders with the unpacked `common/message/*.json`, one per jar. Fetches what is missing.
 pub(super) fn fetch() -> anyhow::Result<Vec<PathBuf>> {
-    let folder = crate::programs::cache()?.join(format!("kafka-{KAFKA}"));
-    fs::create_dir_all(&folder)?;
+    let dir = crate::programs::cache_dir()?.join(format!("kafka-{KAFKA_VERSION}"));
+    fs::create_dir_all(&dir)?;
     let mut unpacked = Vec::new();
     for artifact in ARTIFACTS {
-        let jar = fetch_one(artifact, &folder)?;
+        let jar = fetch_one(artifact, &dir)?;
         if artifact.starts_with("org.apache.kafka:") {
             unpacked.push(unpack(&jar)?);
         }
@@ -35,16 +35,16 @@ pub(super) fn fetch() -> anyhow::Result<Vec<PathBuf>> {
     Ok(unpacked)
 }
 
-fn fetch_one(artifact: &str, folder: &Path) -> anyhow::Result<PathBuf> {
+fn fetch_one(artifact: &str, dir: &Path) -> anyhow::Result<PathBuf> {
     let [_, name, version] = artifact.split(':').collect::<Vec<_>>()[..] else {
         bail!("not a coordinate: {artifact}");
     };
-    let jar = folder.join(format!("{name}-{version}.jar"));
+    let jar = dir.join(format!("{name}-{version}.jar"));
     if !jar.exists() {
         let output = Command::new("mvn")
             .args(["-q", "-B", "dependency:copy"])
             .arg(format!("-Dartifact={artifact}"))
-            .arg(format!("-DoutputDirectory={}", folder.display()))
+            .arg(format!("-DoutputDirectory={}", dir.display()))
             .output()
             .context("running mvn; hint: install Maven and a JDK")?;
         ensure!(output.status.success(), "mvn: {}", String::from_utf8_lossy(&output.stdout));
@@ -55,15 +55,15 @@ fn fetch_one(artifact: &str, folder: &Path) -> anyhow::Result<PathBuf> {
 
 /// Unpacks a jar's specifications beside it.
 fn unpack(jar: &Path) -> anyhow::Result<PathBuf> {
-    let folder = jar.with_extension("specs");
-    let messages = folder.join("common/message");
+    let dir = jar.with_extension("specs");
+    let messages = dir.join("common/message");
     if !messages.exists() {
-        fs::create_dir_all(&folder)?;
+        fs::create_dir_all(&dir)?;
         let output = Command::new("jar")
             .arg("xf")
             .arg(jar)
             .arg("common/message")
-            .current_dir(&folder)
+            .current_dir(&dir)
             .output()
             .context("running jar; hint: install a JDK")?;
         ensure!(output.status.success(), "jar: {}", String::from_utf8_lossy(&output.stderr));

@@ -8,7 +8,7 @@ use super::names::snake;
 use super::spec::{Kind, Spec};
 
 /// The folder of each API, by key. A key that is missing here stops the generator: choose a folder.
-const FOLDERS: [(&str, &[i16]); 14] = [
+const DIRS: [(&str, &[i16]); 14] = [
     ("data", &[0, 1, 2, 21, 23, 10_012, 10_014]),
     ("group", &[10, 11, 12, 13, 14, 15, 16, 42, 68, 69]),
     ("offsets", &[8, 9, 47, 10_000]),
@@ -31,7 +31,7 @@ const UNUSED_APIS: [i16; 16] = [38, 39, 40, 41, 52, 53, 54, 59, 70, 73, 82, 83, 
 
 /// The messages that share one file.
 pub(super) struct Module<'a> {
-    pub(super) folder: &'static str,
+    pub(super) dir: &'static str,
     /// The file's name without its ending.
     pub(super) stem: String,
     /// A module inside the file, and its message. A message alone in its file has no inner module.
@@ -39,33 +39,33 @@ pub(super) struct Module<'a> {
 }
 
 /// Sorts the messages that Klamm uses into files.
-pub(super) fn arrange(specs: &[Spec]) -> anyhow::Result<Vec<Module<'_>>> {
+pub(super) fn group_into_modules(specs: &[Spec]) -> anyhow::Result<Vec<Module<'_>>> {
     let mut modules: Vec<Module<'_>> = Vec::new();
     for spec in specs.iter().filter(|spec| spec.key.is_none_or(|key| !UNUSED_APIS.contains(&key))) {
-        let (folder, inner) = place(spec).with_context(|| spec.name.clone())?;
-        let ending = match inner {
+        let (dir, inner) = locate(spec).with_context(|| spec.name.clone())?;
+        let suffix = match inner {
             "request" => "Request",
             "response" => "Response",
             "key" => "Key",
             "value" => "Value",
             _ => "",
         };
-        let stem = snake(spec.name.strip_suffix(ending).unwrap_or(&spec.name));
-        match modules.iter_mut().find(|m| m.folder == folder && m.stem == stem) {
+        let stem = snake(spec.name.strip_suffix(suffix).unwrap_or(&spec.name));
+        match modules.iter_mut().find(|m| m.dir == dir && m.stem == stem) {
             Some(module) => module.messages.push((inner, spec)),
-            None => modules.push(Module { folder, stem, messages: vec![(inner, spec)] }),
+            None => modules.push(Module { dir, stem, messages: vec![(inner, spec)] }),
         }
     }
-    modules.sort_by(|a, b| (a.folder, &a.stem).cmp(&(b.folder, &b.stem)));
+    modules.sort_by(|a, b| (a.dir, &a.stem).cmp(&(b.dir, &b.stem)));
     Ok(modules)
 }
 
-fn place(spec: &Spec) -> anyhow::Result<(&'static str, &'static str)> {
-    let transactions = spec.name.starts_with("TransactionLog");
-    let log = if transactions { "transaction_state" } else { "consumer_offsets" };
+fn locate(spec: &Spec) -> anyhow::Result<(&'static str, &'static str)> {
+    let is_transaction_log = spec.name.starts_with("TransactionLog");
+    let log = if is_transaction_log { "transaction_state" } else { "consumer_offsets" };
     Ok(match spec.kind {
-        Kind::Request => (api_folder(spec)?, "request"),
-        Kind::Response => (api_folder(spec)?, "response"),
+        Kind::Request => (api_dir(spec)?, "request"),
+        Kind::Response => (api_dir(spec)?, "response"),
         Kind::Header => ("header", ""),
         Kind::Data => ("embedded", ""),
         Kind::CoordinatorKey => (log, "key"),
@@ -73,15 +73,15 @@ fn place(spec: &Spec) -> anyhow::Result<(&'static str, &'static str)> {
     })
 }
 
-fn api_folder(spec: &Spec) -> anyhow::Result<&'static str> {
+fn api_dir(spec: &Spec) -> anyhow::Result<&'static str> {
     let key = spec.key.context("a request or response without an API key")?;
-    match FOLDERS.iter().find(|(_, keys)| keys.contains(&key)) {
-        Some((folder, _)) => Ok(folder),
+    match DIRS.iter().find(|(_, keys)| keys.contains(&key)) {
+        Some((dir, _)) => Ok(dir),
         None => bail!("API key {key} has no folder; hint: add it to FOLDERS in layout.rs"),
     }
 }
 
 /// Whether a folder holds requests and responses.
-pub(super) fn is_api(folder: &str) -> bool {
-    FOLDERS.iter().any(|(name, _)| *name == folder)
+pub(super) fn is_api(dir: &str) -> bool {
+    DIRS.iter().any(|(name, _)| *name == dir)
 }

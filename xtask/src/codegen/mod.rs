@@ -38,24 +38,24 @@ pub(crate) fn run(args: &Args) -> anyhow::Result<()> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().context("xtask has a parent")?;
     let specs = match jars::fetch() {
         Ok(jars) => spec::load(&jars, &root.join("crates/wire/specs"))?,
-        Err(why) if args.check && std::env::var("CI").as_deref() != Ok("true") => {
-            println!("skipped: cannot fetch Kafka's jars: {why:#}");
+        Err(error) if args.check && std::env::var("CI").as_deref() != Ok("true") => {
+            println!("skipped: cannot fetch Kafka's jars: {error:#}");
             return Ok(());
         }
-        Err(why) => return Err(why),
+        Err(error) => return Err(error),
     };
-    let modules = layout::arrange(&specs)?;
+    let modules = layout::group_into_modules(&specs)?;
     let mut stale = Vec::new();
-    for (folder, files) in [
+    for (dir, files) in [
         ("crates/wire/src/generated", emit::wire(&specs, &modules)?),
         ("crates/wire-oracle/src/generated", emit::oracle(&modules)?),
     ] {
-        let folder = root.join(folder);
+        let dir = root.join(dir);
         let files = format(&files)?;
         if args.check {
-            stale.extend(differences(&folder, &files)?);
+            stale.extend(stale_files(&dir, &files)?);
         } else {
-            replace(&folder, &files)?;
+            replace(&dir, &files)?;
         }
     }
     ensure!(stale.is_empty(), "run `cargo xtask codegen`; these files are stale: {stale:#?}");
@@ -65,53 +65,53 @@ pub(crate) fn run(args: &Args) -> anyhow::Result<()> {
 
 /// Runs rustfmt over all files at once, in a scratch folder.
 fn format(files: &Files) -> anyhow::Result<Files> {
-    let scratch = tempfile::tempdir()?;
-    let mut rust = Vec::new();
+    let temp = tempfile::tempdir()?;
+    let mut rust_files = Vec::new();
     for (path, text) in files {
-        let path = scratch.path().join(path);
+        let path = temp.path().join(path);
         fs::create_dir_all(path.parent().context("a file has a folder")?)?;
         fs::write(&path, text)?;
         if path.extension().is_some_and(|extension| extension == "rs") {
-            rust.push(path);
+            rust_files.push(path);
         }
     }
     let output = Command::new("rustfmt")
         .args(["--edition", "2024", "--config-path"])
         .arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("../rustfmt.toml"))
-        .args(&rust)
+        .args(&rust_files)
         .output()?;
     ensure!(output.status.success(), "rustfmt: {}", String::from_utf8_lossy(&output.stderr));
     files
         .keys()
-        .map(|path| Ok((path.clone(), fs::read_to_string(scratch.path().join(path))?)))
+        .map(|path| Ok((path.clone(), fs::read_to_string(temp.path().join(path))?)))
         .collect()
 }
 
 /// The files below `folder`, relative to it.
-fn existing(folder: &Path) -> anyhow::Result<Vec<PathBuf>> {
-    let mut found = Vec::new();
-    let mut open = vec![folder.to_path_buf()];
-    while let Some(next) = open.pop() {
+fn list_files(dir: &Path) -> anyhow::Result<Vec<PathBuf>> {
+    let mut files = Vec::new();
+    let mut pending = vec![dir.to_path_buf()];
+    while let Some(next) = pending.pop() {
         let Ok(entries) = fs::read_dir(&next) else { continue };
         for entry in entries {
             let path = entry?.path();
             if path.is_dir() {
-                open.push(path);
+                pending.push(path);
             } else {
-                found.push(path.strip_prefix(folder)?.to_path_buf());
+                files.push(path.strip_prefix(dir)?.to_path_buf());
             }
         }
     }
-    found.sort();
-    Ok(found)
+    files.sort();
+    Ok(files)
 }
 
 /// Which files below `folder` are not what they should be.
-fn differences(folder: &Path, files: &Files) -> anyhow::Result<Vec<PathBuf>> {
-    let surplus = existing(folder)?.into_iter().filter(|path| !files.contains_key(path));
-    let mut stale: Vec<PathBuf> = surplus.map(|path| folder.join(path)).collect();
+fn stale_files(dir: &Path, files: &Files) -> anyhow::Result<Vec<PathBuf>> {
+    let obsolete = list_files(dir)?.into_iter().filter(|path| !files.contains_key(path));
+    let mut stale: Vec<PathBuf> = obsolete.map(|path| dir.join(path)).collect();
     for (path, text) in files {
-        let path = folder.join(path);
+        let path = dir.join(path);
         if fs::read_to_string(&path).ok().as_ref() != Some(text) {
             stale.push(path);
         }
@@ -120,9 +120,9 @@ fn differences(folder: &Path, files: &Files) -> anyhow::Result<Vec<PathBuf>> {
 }
 
 /// Makes `folder` hold exactly `files`; a file that is right already keeps its time stamp.
-fn replace(folder: &Path, files: &Files) -> anyhow::Result<()> {
-    for path in differences(folder, files)? {
-        match files.get(path.strip_prefix(folder)?) {
+fn replace(dir: &Path, files: &Files) -> anyhow::Result<()> {
+    for path in stale_files(dir, files)? {
+        match files.get(path.strip_prefix(dir)?) {
             Some(text) => {
                 fs::create_dir_all(path.parent().context("a file has a folder")?)?;
                 fs::write(&path, text)?;

@@ -4,11 +4,12 @@
 pub(super) fn snake(name: &str) -> String {
     let chars: Vec<char> = name.chars().collect();
     let mut out = String::new();
-    for (at, &c) in chars.iter().enumerate() {
-        let starts = c.is_uppercase() && at > 0;
-        let after_lower = starts && !chars[at - 1].is_uppercase();
-        let before_lower = starts && chars.get(at + 1).is_some_and(|next| next.is_lowercase());
-        if after_lower || (before_lower && chars[at - 1].is_uppercase()) {
+    for (index, &c) in chars.iter().enumerate() {
+        let is_inner_upper = c.is_uppercase() && index > 0;
+        let after_lower = is_inner_upper && !chars[index - 1].is_uppercase();
+        let before_lower =
+            is_inner_upper && chars.get(index + 1).is_some_and(|next| next.is_lowercase());
+        if after_lower || (before_lower && chars[index - 1].is_uppercase()) {
             out.push('_');
         }
         out.extend(c.to_lowercase());

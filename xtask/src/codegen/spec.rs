@@ -146,10 +146,10 @@ struct RawField {
 
 /// Reads every specification below `folders` and `ours`, sorted by name. Retired APIs, which have no
 /// version left, are left out.
-pub(super) fn load(folders: &[PathBuf], ours: &Path) -> anyhow::Result<Vec<Spec>> {
+pub(super) fn load(dirs: &[PathBuf], own_specs: &Path) -> anyhow::Result<Vec<Spec>> {
     let mut specs = Vec::new();
-    for folder in folders.iter().map(PathBuf::as_path).chain([ours]) {
-        for entry in fs::read_dir(folder).with_context(|| folder.display().to_string())? {
+    for dir in dirs.iter().map(PathBuf::as_path).chain([own_specs]) {
+        for entry in fs::read_dir(dir).with_context(|| dir.display().to_string())? {
             let path = entry?.path();
             if path.extension().is_none_or(|extension| extension != "json") {
                 continue;
@@ -172,8 +172,8 @@ pub(super) fn load(folders: &[PathBuf], ours: &Path) -> anyhow::Result<Vec<Spec>
 
 /// Specifications hold comments of whole lines, which JSON does not know.
 fn without_comments(text: &str) -> String {
-    let kept = text.lines().filter(|line| !line.trim_start().starts_with("//"));
-    kept.collect::<Vec<_>>().join("\n")
+    let lines = text.lines().filter(|line| !line.trim_start().starts_with("//"));
+    lines.collect::<Vec<_>>().join("\n")
 }
 
 fn resolve(raw: RawSpec) -> anyhow::Result<Spec> {
@@ -193,7 +193,7 @@ fn resolve(raw: RawSpec) -> anyhow::Result<Spec> {
     }
     add_struct(&mut spec, &raw.name, raw.fields, valid)?;
     for common in raw.common_structs {
-        let versions = Versions::parse(&common.versions)?.and(valid);
+        let versions = Versions::parse(&common.versions)?.intersect(valid);
         add_struct(&mut spec, &common.name, common.fields, versions)?;
     }
     for field in spec.structs.iter().flat_map(|s| &s.fields) {
@@ -220,16 +220,17 @@ fn add_struct(
     versions: Versions,
 ) -> anyhow::Result<()> {
     ensure!(spec.structs.iter().all(|s| s.name != name), "two structs {name}");
-    let place = spec.structs.len();
+    let index = spec.structs.len();
     spec.structs.push(Struct { name: name.to_owned(), versions, fields: Vec::new() });
     for raw in raw {
-        let inner = raw.fields.len();
+        let nested_count = raw.fields.len();
         let (field, nested) = field(raw)?;
-        if inner > 0 {
-            let of = struct_name(&field.ty).context("fields inside a field that is no struct")?;
-            add_struct(spec, of, nested, versions.and(field.versions))?;
+        if nested_count > 0 {
+            let nested_name =
+                struct_name(&field.ty).context("fields inside a field that is no struct")?;
+            add_struct(spec, nested_name, nested, versions.intersect(field.versions))?;
         }
-        spec.structs[place].fields.push(field);
+        spec.structs[index].fields.push(field);
     }
     Ok(())
 }

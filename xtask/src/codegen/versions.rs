@@ -39,48 +39,52 @@ impl Versions {
     }
 
     /// Versions in both.
-    pub(super) fn and(self, other: Self) -> Self {
+    pub(super) fn intersect(self, other: Self) -> Self {
         let both = Self { first: self.first.max(other.first), last: self.last.min(other.last) };
         if both.is_empty() { Self::NONE } else { both }
     }
 
     /// Versions that are not in `other`, which must cover one end.
     pub(super) fn minus(self, other: Self) -> Self {
-        let cut = self.and(other);
-        if cut.is_empty() {
+        let overlap = self.intersect(other);
+        if overlap.is_empty() {
             return self;
         }
-        let left = if cut.first == self.first {
-            if cut.last == self.last {
+        let remainder = if overlap.first == self.first {
+            if overlap.last == self.last {
                 return Self::NONE;
             }
-            Self { first: cut.last + 1, last: self.last }
+            Self { first: overlap.last + 1, last: self.last }
         } else {
-            assert!(cut.last == self.last, "{other:?} would tear {self:?} in two");
-            Self { first: self.first, last: cut.first - 1 }
+            assert!(overlap.last == self.last, "{other:?} would tear {self:?} in two");
+            Self { first: self.first, last: overlap.first - 1 }
         };
-        if left.is_empty() { Self::NONE } else { left }
+        if remainder.is_empty() { Self::NONE } else { remainder }
     }
 
     /// How often the condition `v in self` holds when `v` is known to be in `known`.
-    pub(super) fn test(self, known: Self) -> Test {
-        let here = self.and(known);
-        if here.is_empty() {
-            return Test::Never;
+    pub(super) fn condition(self, known: Self) -> Condition {
+        let overlap = self.intersect(known);
+        if overlap.is_empty() {
+            return Condition::Never;
         }
-        match (here.first > known.first, here.last < known.last) {
-            (false, false) => Test::Always,
-            (true, true) if here.first == here.last => Test::When(format!("v == {}", here.first)),
-            (true, true) => Test::When(format!("({}..={}).contains(&v)", here.first, here.last)),
-            (true, false) => Test::When(format!("v >= {}", here.first)),
-            (false, true) => Test::When(format!("v <= {}", here.last)),
+        match (overlap.first > known.first, overlap.last < known.last) {
+            (false, false) => Condition::Always,
+            (true, true) if overlap.first == overlap.last => {
+                Condition::When(format!("v == {}", overlap.first))
+            }
+            (true, true) => {
+                Condition::When(format!("({}..={}).contains(&v)", overlap.first, overlap.last))
+            }
+            (true, false) => Condition::When(format!("v >= {}", overlap.first)),
+            (false, true) => Condition::When(format!("v <= {}", overlap.last)),
         }
     }
 }
 
 /// A condition on the version, as far as it is known when code is generated.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Test {
+pub(super) enum Condition {
     Always,
     Never,
     When(String),
@@ -88,10 +92,10 @@ pub(super) enum Test {
 
 #[cfg(test)]
 mod tests {
-    use super::{Test, Versions};
+    use super::{Condition, Versions};
 
     #[test]
-    fn ranges_parse_as_specifications_write_them() {
+    fn version_ranges_are_parsed() {
         let parse = |text| Versions::parse(text).unwrap();
         assert_eq!(parse("none"), Versions::NONE);
         assert_eq!(parse("3"), Versions { first: 3, last: 3 });
@@ -101,14 +105,14 @@ mod tests {
     }
 
     #[test]
-    fn a_condition_says_no_more_than_needed() {
+    fn conditions_omit_redundant_bounds() {
         let known = Versions { first: 4, last: 18 };
-        let test = |text| Versions::parse(text).unwrap().test(known);
-        assert_eq!(test("0+"), Test::Always);
-        assert_eq!(test("0-3"), Test::Never);
-        assert_eq!(test("13+"), Test::When("v >= 13".to_owned()));
-        assert_eq!(test("0-12"), Test::When("v <= 12".to_owned()));
-        assert_eq!(test("7"), Test::When("v == 7".to_owned()));
-        assert_eq!(test("7-9"), Test::When("(7..=9).contains(&v)".to_owned()));
+        let condition = |text| Versions::parse(text).unwrap().condition(known);
+        assert_eq!(condition("0+"), Condition::Always);
+        assert_eq!(condition("0-3"), Condition::Never);
+        assert_eq!(condition("13+"), Condition::When("v >= 13".to_owned()));
+        assert_eq!(condition("0-12"), Condition::When("v <= 12".to_owned()));
+        assert_eq!(condition("7"), Condition::When("v == 7".to_owned()));
+        assert_eq!(condition("7-9"), Condition::When("(7..=9).contains(&v)".to_owned()));
     }
 }

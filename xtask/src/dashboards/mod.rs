@@ -8,8 +8,8 @@ mod tests;
 mod topics;
 
 /// Which Cluster a dashboard is about, and how that is chosen.
-const OF_CLUSTER: &str = r#"namespace="$namespace",klamm_io_cluster="$cluster""#;
-const CLUSTER: &[(&str, &str)] = &[
+const CLUSTER_SELECTOR: &str = r#"namespace="$namespace",klamm_io_cluster="$cluster""#;
+const CLUSTER_VARIABLES: &[(&str, &str)] = &[
     ("namespace", "label_values(klamm_broker_info, namespace)"),
     ("cluster", "label_values(klamm_broker_info{namespace=\"$namespace\"}, klamm_io_cluster)"),
 ];

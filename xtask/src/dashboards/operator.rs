@@ -1,77 +1,77 @@
 //! Does the operator do its work, and what keeps it from being done?
 
-use super::panel::{Dashboard, FEW, NONE, Panel, Row, Step, rate};
+use super::panel::{Dashboard, ORANGE_IF_ANY, Panel, RED_IF_ANY, Row, Threshold, rate};
 
-const LEADS: &[Step] = &[(0.0, "red", "no"), (1.0, "green", "yes")];
+const LEADER_THRESHOLDS: &[Threshold] = &[(0.0, "red", "no"), (1.0, "green", "yes")];
 
 pub(super) fn dashboard() -> Dashboard {
     Dashboard {
         name: "operator",
         title: "Klamm / Operator",
-        about: "Operator health, and resources that need attention.",
+        description: "Operator health, and resources that need attention.",
         // Not `$namespace`: that is where a Cluster is, and links hand it on.
-        of: r#"namespace="$operator""#,
+        selector: r#"namespace="$operator""#,
         variables: &[("operator", "label_values(klamm_operator_leader, namespace)")],
-        rows: vec![work(), looks(), requests(), process()],
+        rows: vec![overview(), reconciles(), requests(), process()],
     }
 }
 
-fn work() -> Row {
+fn overview() -> Row {
     // Several operators tell the same. What is as its owner wants it is left out, as by the alert.
     let not_ready = |kinds: &str| {
-        let wanted = r#"",reason!~"Hibernated|Paused|Fenced|Deleting"}"#;
-        let of = ["klamm_operator_resources_not_ready{of,kind=~\"", kinds, wanted].concat();
-        ["sum(max by (kind, reason) (", &of, ")) or vector(0)"].concat()
+        let exclusions = r#"",reason!~"Hibernated|Paused|Fenced|Deleting"}"#;
+        let series = ["klamm_operator_resources_not_ready{of,kind=~\"", kinds, exclusions].concat();
+        ["sum(max by (kind, reason) (", &series, ")) or vector(0)"].concat()
     };
     let panels = vec![
-        Panel::tile(
+        Panel::stat(
             "Leader elected",
             "short",
             "Whether an operator replica holds the leader lease. Without a leader, brokers keep \
              running but resources are not reconciled.",
             "max(klamm_operator_leader{of}) or vector(0)",
         )
-        .judged(LEADS)
-        .wide(4),
-        Panel::tile(
+        .with_thresholds(LEADER_THRESHOLDS)
+        .with_width(4),
+        Panel::stat(
             "Clusters not ready",
             "short",
             "Excludes Clusters that are hibernated, paused, fenced or being deleted.",
             &not_ready("Cluster"),
         )
-        .judged(NONE)
-        .wide(4),
-        Panel::tile(
+        .with_thresholds(RED_IF_ANY)
+        .with_width(4),
+        Panel::stat(
             "Topics and groups not ready",
             "short",
             "New resources appear here briefly.",
             &not_ready("Topic|ConsumerGroup"),
         )
-        .judged(FEW)
-        .wide(4),
-        Panel::tile(
+        .with_thresholds(ORANGE_IF_ANY)
+        .with_width(4),
+        Panel::stat(
             "Stalled resources",
             "short",
             "Resources that cannot reach their desired state without intervention.",
             "count(max by (resource) (klamm_operator_condition{of,type=\"Stalled\"})) or vector(0)",
         )
-        .judged(FEW)
-        .wide(4),
-        Panel::tile(
+        .with_thresholds(ORANGE_IF_ANY)
+        .with_width(4),
+        Panel::stat(
             "Queue depth",
             "short",
             "Resources waiting to be reconciled.",
             "max(klamm_operator_queue_depth{of})",
         )
-        .wide(4),
-        Panel::tile(
+        .with_width(4),
+        Panel::stat(
             "Failing watches",
             "short",
             "Watches that have not synced, usually because an RBAC permission or a CRD is missing.",
             "max(klamm_operator_silent_watches{of})",
         )
-        .judged(NONE)
-        .wide(4),
+        .with_thresholds(RED_IF_ANY)
+        .with_width(4),
         Panel::table(
             "Unhealthy conditions",
             "short",
@@ -79,8 +79,8 @@ fn work() -> Row {
             "",
             "max by (resource, type, reason) (klamm_operator_condition{of})",
         )
-        .wide(16),
-        Panel::lines(
+        .with_width(16),
+        Panel::time_series(
             "Resources",
             "short",
             "Managed resources, by kind.",
@@ -91,11 +91,11 @@ fn work() -> Row {
     Row { title: "Overview", panels }
 }
 
-fn looks() -> Row {
-    let slowest = "histogram_quantile(0.99, sum by (kind, le) (
+fn reconciles() -> Row {
+    let p99 = "histogram_quantile(0.99, sum by (kind, le) (
         rate(klamm_operator_reconcile_duration_seconds_bucket{of}[$__rate_interval])))";
     let panels = vec![
-        Panel::lines(
+        Panel::time_series(
             "Reconciles",
             "cps",
             "`settled`: up to date or rejected. `soon`: in progress. `retry`: a step failed or \
@@ -103,14 +103,14 @@ fn looks() -> Row {
             "{{kind}} {{result}}",
             ["sum by (kind, result) (", &rate("klamm_operator_reconciles_total"), ")"].concat(),
         ),
-        Panel::lines(
+        Panel::time_series(
             "Reconcile time, p99",
             "s",
             "Duration of a reconcile, including requests to Kubernetes and brokers.",
             "{{kind}}",
-            slowest,
+            p99,
         ),
-        Panel::lines(
+        Panel::time_series(
             "Long-running reconciles",
             "s",
             "Reconciles that have been running for more than 30 seconds.",
@@ -122,31 +122,31 @@ fn looks() -> Row {
 }
 
 fn requests() -> Row {
-    let slowest = "histogram_quantile(0.99, sum by (pod, le) (
+    let p99 = "histogram_quantile(0.99, sum by (pod, le) (
         rate(klamm_operator_broker_request_duration_seconds_bucket{of}[$__rate_interval])))";
-    let refused = "sum by (verb, resource, code) (
+    let errors = "sum by (verb, resource, code) (
         rate(klamm_operator_api_requests_total{of,code!~\"2..\"}[$__rate_interval]))";
     let panels = vec![
-        Panel::lines(
+        Panel::time_series(
             "Requests to Kubernetes",
             "reqps",
             "When nothing changes, only the lease (`get`, `update`) and the watches are renewed.",
             "{{verb}}",
             ["sum by (verb) (", &rate("klamm_operator_api_requests_total"), ")"].concat(),
         ),
-        Panel::lines(
+        Panel::time_series(
             "Kubernetes API errors",
             "reqps",
             "403 means a missing RBAC permission. Occasional 404 and 409 responses are normal.",
             "{{verb}} {{resource}} {{code}}",
-            refused,
+            errors,
         ),
-        Panel::lines(
+        Panel::time_series(
             "Broker request latency, p99",
             "s",
             "Latency of the operator's requests to brokers.",
             "{{pod}}",
-            slowest,
+            p99,
         ),
     ];
     Row { title: "Requests", panels }
@@ -154,22 +154,22 @@ fn requests() -> Row {
 
 fn process() -> Row {
     let panels = vec![
-        Panel::lines(
+        Panel::time_series(
             "Memory",
             "bytes",
             "Resident memory. Grows with the number of watched resources.",
             "{{pod}}",
             "max by (pod) (klamm_operator_resident_memory_bytes{of})",
         )
-        .wide(12),
-        Panel::lines(
+        .with_width(12),
+        Panel::time_series(
             "CPU usage",
             "short",
             "CPU usage in cores.",
             "{{pod}}",
             ["max by (pod) (", &rate("klamm_operator_cpu_seconds_total"), ")"].concat(),
         )
-        .wide(12),
+        .with_width(12),
     ];
     Row { title: "Process", panels }
 }

@@ -9,9 +9,9 @@ pub(super) struct Dashboard {
     /// Its file, and the end of its address.
     pub(super) name: &'static str,
     pub(super) title: &'static str,
-    pub(super) about: &'static str,
+    pub(super) description: &'static str,
     /// What `{of}` stands for.
-    pub(super) of: &'static str,
+    pub(super) selector: &'static str,
     /// What a person chooses: a name, and the query that lists what there is. One that ends with `*` may be several.
     pub(super) variables: &'static [(&'static str, &'static str)],
     pub(super) rows: Vec<Row>,
@@ -28,116 +28,125 @@ pub(super) struct Panel {
     title: &'static str,
     /// As Grafana calls it.
     unit: &'static str,
-    about: &'static str,
-    shape: Shape,
+    description: &'static str,
+    panel_type: PanelType,
     width: u32,
     /// What each line is called, and what it asks.
     queries: Vec<(&'static str, String)>,
-    steps: &'static [Step],
+    thresholds: &'static [Threshold],
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Shape {
-    Tile,
-    Lines,
+enum PanelType {
+    Stat,
+    TimeSeries,
     Table,
 }
 
 /// From which value on a colour holds, and the words that stand there for the number, if any do.
-pub(super) type Step = (f64, &'static str, &'static str);
+pub(super) type Threshold = (f64, &'static str, &'static str);
 
 /// One is too many.
-pub(super) const NONE: &[Step] = &[(0.0, "green", ""), (1.0, "red", "")];
+pub(super) const RED_IF_ANY: &[Threshold] = &[(0.0, "green", ""), (1.0, "red", "")];
 /// One is worth a look.
-pub(super) const FEW: &[Step] = &[(0.0, "green", ""), (1.0, "orange", "")];
+pub(super) const ORANGE_IF_ANY: &[Threshold] = &[(0.0, "green", ""), (1.0, "orange", "")];
 /// A share of something that must not run out.
-pub(super) const SHARE: &[Step] = &[(0.0, "green", ""), (0.8, "orange", ""), (0.9, "red", "")];
+pub(super) const USAGE_THRESHOLDS: &[Threshold] =
+    &[(0.0, "green", ""), (0.8, "orange", ""), (0.9, "red", "")];
 /// A number that is neither good nor bad.
-const PLAIN: &[Step] = &[(0.0, "blue", "")];
+const NEUTRAL: &[Threshold] = &[(0.0, "blue", "")];
 
 /// Grafana divides a page into so many columns.
 const COLUMNS: u32 = 24;
 
 impl Panel {
     /// One number, now.
-    pub(super) fn tile(
+    pub(super) fn stat(
         title: &'static str,
         unit: &'static str,
-        about: &'static str,
+        description: &'static str,
         query: &str,
     ) -> Self {
-        Self::new((title, unit, about), Shape::Tile, 3, ("", query.to_owned()))
+        Self::new((title, unit, description), PanelType::Stat, 3, ("", query.to_owned()))
     }
 
     /// How it went.
-    pub(super) fn lines(
+    pub(super) fn time_series(
         title: &'static str,
         unit: &'static str,
-        about: &'static str,
+        description: &'static str,
         legend: &'static str,
         query: impl Into<String>,
     ) -> Self {
-        Self::new((title, unit, about), Shape::Lines, 8, (legend, query.into()))
+        Self::new((title, unit, description), PanelType::TimeSeries, 8, (legend, query.into()))
     }
 
     /// What there is now, a line for each, the largest value first. Values without a heading are not shown.
     pub(super) fn table(
         title: &'static str,
         unit: &'static str,
-        about: &'static str,
+        description: &'static str,
         heading: &'static str,
         query: &str,
     ) -> Self {
-        Self::new((title, unit, about), Shape::Table, 8, (heading, query.to_owned()))
+        Self::new((title, unit, description), PanelType::Table, 8, (heading, query.to_owned()))
     }
 
     fn new(
-        (title, unit, about): (&'static str, &'static str, &'static str),
-        shape: Shape,
+        (title, unit, description): (&'static str, &'static str, &'static str),
+        panel_type: PanelType,
         width: u32,
         query: (&'static str, String),
     ) -> Self {
-        Self { title, unit, about, shape, width, queries: vec![query], steps: PLAIN }
+        Self {
+            title,
+            unit,
+            description,
+            panel_type,
+            width,
+            queries: vec![query],
+            thresholds: NEUTRAL,
+        }
     }
 
     /// Another line in the same chart.
-    pub(super) fn and(mut self, legend: &'static str, query: impl Into<String>) -> Self {
+    pub(super) fn with_query(mut self, legend: &'static str, query: impl Into<String>) -> Self {
         self.queries.push((legend, query.into()));
         self
     }
 
     /// So many columns wide.
-    pub(super) fn wide(mut self, width: u32) -> Self {
+    pub(super) fn with_width(mut self, width: u32) -> Self {
         self.width = width;
         self
     }
 
     /// Coloured by how good it is.
-    pub(super) fn judged(mut self, steps: &'static [Step]) -> Self {
-        self.steps = steps;
+    pub(super) fn with_thresholds(mut self, thresholds: &'static [Threshold]) -> Self {
+        self.thresholds = thresholds;
         self
     }
 
     fn height(&self) -> u32 {
-        if self.shape == Shape::Tile { 4 } else { 8 }
+        if self.panel_type == PanelType::Stat { 4 } else { 8 }
     }
 
-    fn json(&self, of: &str, place: &Value, id: usize) -> Value {
-        let (kind, format) = match self.shape {
-            Shape::Tile => ("stat", "time_series"),
-            Shape::Lines => ("timeseries", "time_series"),
-            Shape::Table => ("table", "table"),
+    fn json(&self, selector: &str, grid_pos: &Value, id: usize) -> Value {
+        let (kind, format) = match self.panel_type {
+            PanelType::Stat => ("stat", "time_series"),
+            PanelType::TimeSeries => ("timeseries", "time_series"),
+            PanelType::Table => ("table", "table"),
         };
-        let is_now = self.shape != Shape::Lines;
+        let is_instant = self.panel_type != PanelType::TimeSeries;
         let target = |((legend, query), letter): (&(&str, String), char)| {
             json!({
                 "refId": letter.to_string(),
-                "datasource": source(),
-                "expr": about(query, of),
+                "datasource": datasource(),
+                "expr": expand_selector(query, selector),
                 "legendFormat": legend,
                 "format": format,
-                "instant": is_now,
-                "range": !is_now,
+                "instant": is_instant,
+                "range": !is_instant,
             })
         };
         let targets: Vec<Value> = self.queries.iter().zip('A'..).map(target).collect();
@@ -145,60 +154,62 @@ impl Panel {
             "id": id,
             "type": kind,
             "title": self.title,
-            "description": self.about,
-            "gridPos": place,
-            "datasource": source(),
+            "description": self.description,
+            "gridPos": grid_pos,
+            "datasource": datasource(),
             "targets": targets,
-            "fieldConfig": { "defaults": self.field(), "overrides": [] },
+            "fieldConfig": { "defaults": self.field_config(), "overrides": [] },
             "options": self.options(),
         });
-        if self.shape == Shape::Table {
+        if self.panel_type == PanelType::Table {
             let heading = self.queries[0].0;
             let hidden = json!({ "Time": true, "Value": heading.is_empty() });
-            let tidy = json!({ "excludeByName": hidden, "renameByName": { "Value": heading } });
-            panel["transformations"] = json!([{ "id": "organize", "options": tidy }]);
+            let organize = json!({ "excludeByName": hidden, "renameByName": { "Value": heading } });
+            panel["transformations"] = json!([{ "id": "organize", "options": organize }]);
         }
         panel
     }
 
     /// How values are written and coloured.
-    fn field(&self) -> Value {
-        let step = |(at, (from, colour, _)): (usize, &Step)| json!({ "color": colour, "value": (at > 0).then_some(from) });
-        let steps: Vec<Value> = self.steps.iter().enumerate().map(step).collect();
-        let ends = self.steps.iter().skip(1).map(|(from, _, _)| Some(from - 0.5)).chain([None]);
-        let words = self.steps.iter().zip(ends).filter(|((_, _, text), _)| !text.is_empty());
-        let word = |((from, colour, text), to): (&Step, Option<f64>)| {
+    fn field_config(&self) -> Value {
+        let threshold = |(index, (from, colour, _)): (usize, &Threshold)| json!({ "color": colour, "value": (index > 0).then_some(from) });
+        let thresholds: Vec<Value> = self.thresholds.iter().enumerate().map(threshold).collect();
+        let ends =
+            self.thresholds.iter().skip(1).map(|(from, _, _)| Some(from - 0.5)).chain([None]);
+        let labelled =
+            self.thresholds.iter().zip(ends).filter(|((_, _, text), _)| !text.is_empty());
+        let mapping = |((from, colour, text), to): (&Threshold, Option<f64>)| {
             let result = json!({ "text": text, "color": colour });
             json!({ "type": "range", "options": { "from": from, "to": to, "result": result } })
         };
         // Else what nobody tells has the colour of the first step, and looks well.
         let grey =
             json!({ "match": "null+nan", "result": { "text": "not known", "color": "gray" } });
-        let unknown =
-            (self.shape == Shape::Tile).then(|| json!({ "type": "special", "options": grey }));
-        let mut field = json!({
+        let unknown = (self.panel_type == PanelType::Stat)
+            .then(|| json!({ "type": "special", "options": grey }));
+        let mut field_config = json!({
             "unit": self.unit,
             "min": 0,
             "noValue": "nothing",
-            "thresholds": { "mode": "absolute", "steps": steps },
-            "mappings": words.map(word).chain(unknown).collect::<Vec<_>>(),
+            "thresholds": { "mode": "absolute", "steps": thresholds },
+            "mappings": labelled.map(mapping).chain(unknown).collect::<Vec<_>>(),
         });
-        if self.shape == Shape::Lines {
-            let limits = if self.steps.len() > 1 { "dashed" } else { "off" };
-            field["color"] = json!({ "mode": "palette-classic" });
-            field["custom"] = json!({
+        if self.panel_type == PanelType::TimeSeries {
+            let threshold_style = if self.thresholds.len() > 1 { "dashed" } else { "off" };
+            field_config["color"] = json!({ "mode": "palette-classic" });
+            field_config["custom"] = json!({
                 "lineWidth": 1,
                 "fillOpacity": 10,
                 "showPoints": "never",
-                "thresholdsStyle": { "mode": limits },
+                "thresholdsStyle": { "mode": threshold_style },
             });
         }
-        field
+        field_config
     }
 
     fn options(&self) -> Value {
-        match self.shape {
-            Shape::Tile => json!({
+        match self.panel_type {
+            PanelType::Stat => json!({
                 "colorMode": "background",
                 "graphMode": "none",
                 "justifyMode": "auto",
@@ -209,11 +220,11 @@ impl Panel {
                 "percentChangeColorMode": "standard",
                 "reduceOptions": { "calcs": ["lastNotNull"], "fields": "", "values": false },
             }),
-            Shape::Lines => json!({
+            PanelType::TimeSeries => json!({
                 "legend": { "displayMode": "list", "placement": "bottom", "showLegend": true, "calcs": [] },
                 "tooltip": { "mode": "multi", "sort": "desc" },
             }),
-            Shape::Table => json!({
+            PanelType::Table => json!({
                 "showHeader": true,
                 "frameIndex": 0,
                 "sortBy": [{ "displayName": self.queries[0].0, "desc": true }],
@@ -224,11 +235,11 @@ impl Panel {
 
 impl Dashboard {
     /// Its file: a line for each panel, so that a change of one is a change of one.
-    pub(super) fn file(&self) -> String {
+    pub(super) fn render(&self) -> String {
         let head = json!({
             "uid": format!("klamm-{}", self.name),
             "title": self.title,
-            "description": self.about,
+            "description": self.description,
             "tags": ["klamm"],
             "schemaVersion": 41,
             "editable": true,
@@ -247,7 +258,7 @@ impl Dashboard {
                 "icon": "dashboard",
                 "tooltip": "",
             }],
-            "templating": { "list": self.choices() },
+            "templating": { "list": self.template_variables() },
         });
         let mut text = "{\n".to_owned();
         for (key, value) in head.as_object().into_iter().flatten() {
@@ -275,8 +286,8 @@ impl Dashboard {
                 if x + panel.width > COLUMNS {
                     (x, y, height) = (0, y + height, 0);
                 }
-                let place = json!({ "x": x, "y": y, "w": panel.width, "h": panel.height() });
-                panels.push(panel.json(self.of, &place, panels.len() + 1));
+                let grid_pos = json!({ "x": x, "y": y, "w": panel.width, "h": panel.height() });
+                panels.push(panel.json(self.selector, &grid_pos, panels.len() + 1));
                 x += panel.width;
                 height = height.max(panel.height());
             }
@@ -285,42 +296,42 @@ impl Dashboard {
         panels
     }
 
-    fn choices(&self) -> Vec<Value> {
+    fn template_variables(&self) -> Vec<Value> {
         let prometheus =
             json!({ "name": "datasource", "type": "datasource", "query": "prometheus" });
-        let choice = |(name, query): &(&str, &str)| {
-            let (name, may_be_several) = match name.strip_suffix('*') {
+        let variable = |(name, query): &(&str, &str)| {
+            let (name, is_multi) = match name.strip_suffix('*') {
                 Some(name) => (name, true),
                 None => (*name, false),
             };
-            let query = about(query, self.of);
-            let mut choice = json!({
+            let query = expand_selector(query, self.selector);
+            let mut variable = json!({
                 "name": name,
                 "type": "query",
-                "datasource": source(),
+                "datasource": datasource(),
                 "definition": query,
                 "query": { "query": query, "refId": "StandardVariableQuery" },
                 "refresh": 2,
                 "sort": 1,
-                "multi": may_be_several,
-                "includeAll": may_be_several,
+                "multi": is_multi,
+                "includeAll": is_multi,
             });
-            if may_be_several {
-                choice["allValue"] = json!(".*");
-                choice["current"] = json!({ "text": "All", "value": "$__all" });
+            if is_multi {
+                variable["allValue"] = json!(".*");
+                variable["current"] = json!({ "text": "All", "value": "$__all" });
             }
-            choice
+            variable
         };
-        [prometheus].into_iter().chain(self.variables.iter().map(choice)).collect()
+        [prometheus].into_iter().chain(self.variables.iter().map(variable)).collect()
     }
 }
 
 /// The query with what `{of` stands for.
-fn about(query: &str, of: &str) -> String {
-    query.replace("{of", &format!("{{{of}"))
+fn expand_selector(query: &str, selector: &str) -> String {
+    query.replace("{of", &format!("{{{selector}"))
 }
 
-fn source() -> Value {
+fn datasource() -> Value {
     json!({ "type": "prometheus", "uid": "${datasource}" })
 }
 

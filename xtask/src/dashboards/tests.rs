@@ -20,30 +20,30 @@ fn read(path: &str) -> String {
 }
 
 /// The files of a folder.
-fn files(folder: &str) -> Vec<PathBuf> {
-    let entries = std::fs::read_dir(root().join(folder)).expect("the folder is there");
+fn files(dir: &str) -> Vec<PathBuf> {
+    let entries = std::fs::read_dir(root().join(dir)).expect("the folder is there");
     entries.map(|entry| entry.expect("it can be read").path()).collect()
 }
 
 #[test]
-fn the_dashboards_are_fresh() {
+fn dashboards_are_up_to_date() {
     for dashboard in dashboards() {
         let file = format!("charts/klamm-operator/dashboards/{}.json", dashboard.name);
-        let (path, wanted) = (root().join(&file), dashboard.file());
-        serde_json::from_str::<serde_json::Value>(&wanted).expect("it is JSON");
+        let (path, expected) = (root().join(&file), dashboard.render());
+        serde_json::from_str::<serde_json::Value>(&expected).expect("it is JSON");
         if std::env::var_os("KLAMM_UPDATE").is_some() {
             std::fs::create_dir_all(path.parent().expect("a folder")).expect("it can be made");
-            std::fs::write(&path, &wanted).expect("the repository is writable");
+            std::fs::write(&path, &expected).expect("the repository is writable");
         }
-        let found = std::fs::read_to_string(&path).unwrap_or_default();
+        let actual = std::fs::read_to_string(&path).unwrap_or_default();
         let hint = "KLAMM_UPDATE=1 cargo test -p xtask check dashboards";
-        assert!(found == wanted, "{file} is stale; hint: {hint}");
+        assert!(actual == expected, "{file} is stale; hint: {hint}");
     }
 }
 
 /// Their links to each other hand on what was chosen, by its name.
 #[test]
-fn what_is_chosen_on_one_dashboard_means_the_same_on_the_others() {
+fn variables_with_the_same_name_have_the_same_query() {
     let mut known = BTreeMap::new();
     for (name, query) in dashboards().iter().flat_map(|it| it.variables) {
         let first = *known.entry(*name).or_insert(*query);
@@ -52,33 +52,35 @@ fn what_is_chosen_on_one_dashboard_means_the_same_on_the_others() {
 }
 
 /// The words that begin like this, up to what cannot be a part of them.
-fn words<'a>(text: &'a str, first: &'a str) -> impl Iterator<Item = &'a str> {
-    text.match_indices(first).filter_map(move |(at, _)| {
-        let is_part = |it: char| it.is_ascii_alphanumeric() || it == '_';
-        let before = text[..at].chars().next_back();
-        let end = text[at..].find(|it: char| !is_part(it)).map_or(text.len(), |end| at + end);
-        (!before.is_some_and(is_part)).then_some(&text[at..end])
+fn identifiers<'a>(text: &'a str, prefix: &'a str) -> impl Iterator<Item = &'a str> {
+    text.match_indices(prefix).filter_map(move |(start, _)| {
+        let is_identifier_char = |it: char| it.is_ascii_alphanumeric() || it == '_';
+        let before = text[..start].chars().next_back();
+        let end = text[start..]
+            .find(|it: char| !is_identifier_char(it))
+            .map_or(text.len(), |end| start + end);
+        (!before.is_some_and(is_identifier_char)).then_some(&text[start..end])
     })
 }
 
 /// The name that the reference has for a series.
-fn metric(series: &str) -> &str {
-    let parts = ["_bucket", "_sum", "_count"];
-    parts.into_iter().find_map(|part| series.strip_suffix(part)).unwrap_or(series)
+fn metric_name(series: &str) -> &str {
+    let suffixes = ["_bucket", "_sum", "_count"];
+    suffixes.into_iter().find_map(|suffix| series.strip_suffix(suffix)).unwrap_or(series)
 }
 
 #[test]
-fn whoever_names_a_metric_names_one_that_there_is() {
+fn all_referenced_metrics_exist() {
     let reference = read("docs/reference/metrics.md");
-    let known: BTreeSet<&str> = words(&reference, "klamm_").collect();
+    let known: BTreeSet<&str> = identifiers(&reference, "klamm_").collect();
     let mut paths = [files("charts/klamm-operator/rules"), files("docs/runbooks")].concat();
     let others = ["docs/operations/monitor.md", "charts/klamm-operator/templates/keda.yaml"];
     paths.extend(others.map(|it| root().join(it)));
     let read = |path: &PathBuf| std::fs::read_to_string(path).expect("it can be read");
-    let made = dashboards();
-    for text in made.iter().map(Dashboard::file).chain(paths.iter().map(read)) {
-        for series in words(&text, "klamm_").filter(|it| *it != "klamm_io_cluster") {
-            let is_known = known.contains(series) || known.contains(metric(series));
+    let generated = dashboards();
+    for text in generated.iter().map(Dashboard::render).chain(paths.iter().map(read)) {
+        for series in identifiers(&text, "klamm_").filter(|it| *it != "klamm_io_cluster") {
+            let is_known = known.contains(series) || known.contains(metric_name(series));
             assert!(is_known, "nobody tells {series}");
         }
     }
@@ -89,17 +91,20 @@ fn each_alert_has_a_runbook_and_a_test() {
     let mut pages = BTreeSet::new();
     for name in ["brokers", "operator"] {
         let rules = read(&format!("charts/klamm-operator/rules/{name}.yaml"));
-        let tried = read(&format!("charts/klamm-operator/rules/{name}_test.yaml"));
+        let rule_tests = read(&format!("charts/klamm-operator/rules/{name}_test.yaml"));
         for rule in rules.split("- alert: ").skip(1) {
             let alert = rule.lines().next().unwrap_or_default();
             let field = |name: &str| {
-                let found = rule.lines().find_map(|line| line.trim().strip_prefix(name));
-                found.unwrap_or_else(|| panic!("{alert} has no {name}"))
+                let value = rule.lines().find_map(|line| line.trim().strip_prefix(name));
+                value.unwrap_or_else(|| panic!("{alert} has no {name}"))
             };
             let (page, severity) = (field("runbook_url: "), field("labels: "));
             assert!(read(page).contains(&format!("`{alert}`")), "{page} says nothing of {alert}");
             assert!(["{severity: critical}", "{severity: warning}"].contains(&severity), "{alert}");
-            assert!(tried.contains(&format!("alertname=\"{alert}\"")), "no test has {alert} fire");
+            assert!(
+                rule_tests.contains(&format!("alertname=\"{alert}\"")),
+                "no test has {alert} fire"
+            );
             pages.insert(root().join(page));
         }
     }

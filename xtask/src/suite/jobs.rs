@@ -44,7 +44,7 @@ impl<'a> Jobs<'a> {
         Ok(Self {
             root,
             xtask: std::env::current_exe()?,
-            binaries: crate::programs::target(root).join("debug"),
+            binaries: crate::programs::target_dir(root).join("debug"),
         })
     }
 
@@ -99,7 +99,7 @@ impl<'a> Jobs<'a> {
     }
 
     /// The seeds are fixed, so that a failure does not depend on the date.
-    pub(super) fn storm(&self, brokers: u8, seeds: u64) -> Job {
+    pub(super) fn simulator(&self, brokers: u8, seeds: u64) -> Job {
         let arguments =
             ["--jobs", "2", "--brokers", &brokers.to_string(), "--seeds", &format!("0..{seeds}")];
         self.job(

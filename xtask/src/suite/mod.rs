@@ -54,29 +54,31 @@ pub(crate) struct Args {
 
 /// Runs the selected stages and reports all failures.
 pub(crate) fn run(root: &Path, args: &Args) -> Result<()> {
-    let wants = |stage: &str| args.stages.is_empty() || args.stages.iter().any(|it| it == stage);
+    let is_selected =
+        |stage: &str| args.stages.is_empty() || args.stages.iter().any(|it| it == stage);
     let cores = std::thread::available_parallelism()?.get();
     let slots = args.slots.map_or(2 * cores + 1, usize::from);
     let mut report = Report::new(std::env::var("CI").is_ok_and(|ci| ci == "true"));
     let run = |mut jobs: Vec<Job>, report: &mut Report| {
-        jobs.retain(|job| wants(job.stage));
+        jobs.retain(|job| is_selected(job.stage));
         queue::run(jobs, slots, cores, |outcome| report.add(&outcome));
     };
     let jobs = Jobs::new(root)?;
     // The first build of the testbed is long, so it uses whatever CPU the earlier stages leave.
-    let has_testbed = wants("kubernetes") && jobs.kubernetes().missing().is_empty();
-    let _testbed = has_testbed.then(|| crate::e2e::build_testbed_beside(root)).transpose()?;
+    let has_testbed = is_selected("kubernetes") && jobs.kubernetes().missing().is_empty();
+    let _testbed =
+        has_testbed.then(|| crate::e2e::build_testbed_in_background(root)).transpose()?;
     run(jobs.source_checks(), &mut report);
     let mut queue = vec![jobs.clippy()];
-    if ["build", "unit", "simulate", "clients", "kubernetes"].into_iter().any(wants) {
+    if ["build", "unit", "simulate", "clients", "kubernetes"].into_iter().any(is_selected) {
         let started = Instant::now();
-        let built = jobs.build().map(|tests| {
+        let build_result = jobs.build().map(|tests| {
             queue.extend(tests);
-            queue.extend([jobs.storm(3, args.cluster_seeds), jobs.storm(1, args.seeds)]);
+            queue.extend([jobs.simulator(3, args.cluster_seeds), jobs.simulator(1, args.seeds)]);
             queue.extend([jobs.doc_tests(), jobs.kubernetes()]);
             String::new()
         });
-        report.add(&queue::Outcome::new("build", "workspace".into(), started, built));
+        report.add(&queue::Outcome::new("build", "workspace".into(), started, build_result));
     }
     run(queue, &mut report);
     print!("{report}");
@@ -118,8 +120,8 @@ pub(crate) fn is_installed(tool: &str) -> bool {
     }
     let paths = std::env::var_os("PATH").unwrap_or_default();
     // After `su`, PATH may lack the system directories.
-    let mut folders = std::env::split_paths(&paths).chain(["/usr/sbin".into(), "/sbin".into()]);
-    folders.any(|folder| folder.join(tool).is_file())
+    let mut dirs = std::env::split_paths(&paths).chain(["/usr/sbin".into(), "/sbin".into()]);
+    dirs.any(|dir| dir.join(tool).is_file())
 }
 
 /// Runs a command of the project in `root`, its output shown.
@@ -147,8 +149,9 @@ pub(crate) fn build_binaries(root: &Path) -> Result<()> {
 /// The folder of the workspace from which cargo runs this, which need not be the clone where it was built.
 pub(crate) fn root() -> &'static Path {
     static ROOT: LazyLock<PathBuf> = LazyLock::new(|| {
-        let built = || env!("CARGO_MANIFEST_DIR").into();
-        let xtask = std::env::var_os("CARGO_MANIFEST_DIR").map_or_else(built, PathBuf::from);
+        let build_time_dir = || env!("CARGO_MANIFEST_DIR").into();
+        let xtask =
+            std::env::var_os("CARGO_MANIFEST_DIR").map_or_else(build_time_dir, PathBuf::from);
         xtask.parent().expect("xtask lies in the root").to_owned()
     });
     &ROOT

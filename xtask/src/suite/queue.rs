@@ -80,7 +80,7 @@ pub(super) fn run(
     mut jobs: Vec<Job>,
     slots: usize,
     cores: usize,
-    mut finished: impl FnMut(Outcome),
+    mut on_finished: impl FnMut(Outcome),
 ) {
     let (sender, outcomes) = mpsc::channel();
     let mut running = Vec::new();
@@ -95,7 +95,7 @@ pub(super) fn run(
         } else {
             let (load, outcome) = outcomes.recv().expect("a sender is held here");
             running.remove(running.iter().position(|it| *it == load).expect("it was running"));
-            finished(outcome);
+            on_finished(outcome);
         }
     }
 }

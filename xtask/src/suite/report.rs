@@ -45,7 +45,7 @@ impl Report {
         let name = format!("{stage}: {name}");
         let skips: Vec<&str> =
             output.lines().filter_map(|it| it.strip_prefix("skipped: ")).collect();
-        let verdict = if !succeeded || (self.skips_fail && !skips.is_empty()) {
+        let status = if !succeeded || (self.skips_fail && !skips.is_empty()) {
             output.lines().for_each(|line| println!("    {line}"));
             self.failed.push(name.clone());
             "FAILED"
@@ -62,7 +62,7 @@ impl Report {
                 "skipped"
             }
         };
-        println!("{verdict:>7} {:>4} s  {name}", (*ended - *started).as_secs());
+        println!("{status:>7} {:>4} s  {name}", (*ended - *started).as_secs());
         self.times.push((stage, *started, *ended));
     }
 }
@@ -97,10 +97,10 @@ impl fmt::Display for Report {
         for name in &self.failed {
             writeln!(f, "FAILED {name}")?;
         }
-        let verdict = if self.has_passed() { "ok" } else { "FAILED" };
+        let status = if self.has_passed() { "ok" } else { "FAILED" };
         writeln!(
             f,
-            "test result: {verdict}. {} passed; {} failed; {} skipped",
+            "test result: {status}. {} passed; {} failed; {} skipped",
             self.passed,
             self.failed.len(),
             self.skipped.len()

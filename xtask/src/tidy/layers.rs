@@ -2,10 +2,10 @@
 
 use anyhow::{Result, bail};
 
-use super::{Breach, Source};
+use super::{Source, Violation};
 
 /// Crate, and the crates of ours that it may use. An edge that is not here needs an ADR.
-const MAY_USE: &[(&str, &[&str])] = &[
+const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("wire", &[]),
     ("config", &[]),
     ("world", &[]),
@@ -66,22 +66,25 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ("xtask", &["crds", "config", "wire"]),
 ];
 
-pub(super) fn check(sources: &[Source]) -> Result<Vec<Breach>> {
-    let mut breaches = Vec::new();
+pub(super) fn check(sources: &[Source]) -> Result<Vec<Violation>> {
+    let mut violations = Vec::new();
     for manifest in sources.iter().filter(|source| source.path.ends_with("/Cargo.toml")) {
         let Some(name) = value_of(&manifest.text, "name") else { continue };
-        let Some((_, allowed)) = MAY_USE.iter().find(|(crate_name, _)| *crate_name == name) else {
+        let Some((_, allowed)) =
+            ALLOWED_DEPENDENCIES.iter().find(|(crate_name, _)| *crate_name == name)
+        else {
             bail!("{}: crate {name} has no row in xtask/src/tidy/layers.rs", manifest.path);
         };
-        for used in dependencies(&manifest.text) {
-            let ours = MAY_USE.iter().any(|(crate_name, _)| *crate_name == used);
-            if ours && !allowed.contains(&used.as_str()) {
-                let advice = format!("{name} may not use {used}; it may use {allowed:?}");
-                breaches.push(Breach::new(&manifest.path, advice));
+        for dependency in dependencies(&manifest.text) {
+            let is_workspace_crate =
+                ALLOWED_DEPENDENCIES.iter().any(|(crate_name, _)| *crate_name == dependency);
+            if is_workspace_crate && !allowed.contains(&dependency.as_str()) {
+                let advice = format!("{name} may not use {dependency}; it may use {allowed:?}");
+                violations.push(Violation::new(&manifest.path, advice));
             }
         }
     }
-    Ok(breaches)
+    Ok(violations)
 }
 
 fn value_of(manifest: &str, key: &str) -> Option<String> {
@@ -91,12 +94,12 @@ fn value_of(manifest: &str, key: &str) -> Option<String> {
 
 /// The names below `[dependencies]`; tests may use whatever they need.
 fn dependencies(manifest: &str) -> Vec<String> {
-    let mut within = false;
+    let mut in_section = false;
     let mut names = Vec::new();
     for line in manifest.lines() {
         if line.starts_with('[') {
-            within = line == "[dependencies]";
-        } else if within && let Some((name, _)) = line.split_once(['.', ' ', '=']) {
+            in_section = line == "[dependencies]";
+        } else if in_section && let Some((name, _)) = line.split_once(['.', ' ', '=']) {
             names.push(name.trim().to_owned());
         }
     }

@@ -2,10 +2,10 @@
 
 use std::path::Path;
 
-use super::{Breach, Source};
+use super::{Source, Violation};
 
-pub(super) fn check(root: &Path, sources: &[Source]) -> Vec<Breach> {
-    let mut breaches = Vec::new();
+pub(super) fn check(root: &Path, sources: &[Source]) -> Vec<Violation> {
+    let mut violations = Vec::new();
     for source in sources.iter().filter(|source| source.path.ends_with(".md")) {
         let page = root.join(&source.path);
         for (number, line) in prose(&source.text) {
@@ -14,11 +14,12 @@ pub(super) fn check(root: &Path, sources: &[Source]) -> Vec<Breach> {
             let broken = links
                 .filter(|link| !resolves(&page, link))
                 .chain(spans.filter(|span| is_missing_path(root, sources, span)));
-            let place = format!("{}:{number}", source.path);
-            breaches.extend(broken.map(|it| Breach::new(&place, format!("{it} does not exist"))));
+            let location = format!("{}:{number}", source.path);
+            violations
+                .extend(broken.map(|it| Violation::new(&location, format!("{it} does not exist"))));
         }
     }
-    breaches
+    violations
 }
 
 /// The numbered lines outside code blocks.
@@ -73,9 +74,9 @@ mod tests {
         let text = "[a](../README.md#klamm) [b](gone.md) [c](../README.md#gone) [d](https://example.com)\n\
                     `docs/README.md` `docs/gone` `gone.rs` `and/or`\n```\n`docs/in-a-block`\n```";
         let page = Source { path: "docs/page.md".to_owned(), text: text.to_owned() };
-        let found = check(crate::suite::root(), &[page]);
-        let found: Vec<&str> =
-            found.iter().map(|it| it.advice.trim_end_matches(" does not exist")).collect();
-        assert_eq!(found, ["gone.md", "../README.md#gone", "docs/gone", "gone.rs"]);
+        let reported = check(crate::suite::root(), &[page]);
+        let reported: Vec<&str> =
+            reported.iter().map(|it| it.advice.trim_end_matches(" does not exist")).collect();
+        assert_eq!(reported, ["gone.md", "../README.md#gone", "docs/gone", "gone.rs"]);
     }
 }

@@ -3,28 +3,28 @@
 //!
 //! `cargo xtask tidy` prints every breach; `cargo xtask test` runs it. It reads, it never writes.
 
+mod banned;
 mod dependencies;
+mod files;
 mod handlers;
 mod layers;
 mod links;
 mod modules;
 mod profiles;
-mod rooms;
-mod words;
 
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
 
 /// A rule that was broken: where, and what to do.
-pub(crate) struct Breach {
-    place: String,
+pub(crate) struct Violation {
+    location: String,
     advice: String,
 }
 
-impl Breach {
-    fn new(place: impl Into<String>, advice: impl Into<String>) -> Self {
-        Self { place: place.into(), advice: advice.into() }
+impl Violation {
+    fn new(location: impl Into<String>, advice: impl Into<String>) -> Self {
+        Self { location: location.into(), advice: advice.into() }
     }
 }
 
@@ -38,20 +38,20 @@ struct Source {
 /// Runs all rules.
 pub(crate) fn run(root: &Path) -> Result<()> {
     let sources = sources(root)?;
-    let rules: [(&str, Vec<Breach>); 8] = [
+    let rules: [(&str, Vec<Violation>); 8] = [
         ("profiles", profiles::check(&sources)),
         ("links", links::check(root, &sources)),
         ("layers", layers::check(&sources)?),
         ("modules", modules::check(&sources)),
-        ("rooms", rooms::check(&sources)),
+        ("rooms", files::check(&sources)),
         ("handlers", handlers::check(&sources)),
-        ("words", words::check(&sources)),
+        ("words", banned::check(&sources)),
         ("dependencies", dependencies::check(&sources)?),
     ];
     let mut count = 0;
-    for (rule, breaches) in rules {
-        for breach in breaches {
-            eprintln!("tidy {rule}: {}: {}", breach.place, breach.advice);
+    for (rule, violations) in rules {
+        for violation in violations {
+            eprintln!("tidy {rule}: {}: {}", violation.location, violation.advice);
             count += 1;
         }
     }
@@ -63,16 +63,16 @@ pub(crate) fn run(root: &Path) -> Result<()> {
 }
 
 fn sources(root: &Path) -> Result<Vec<Source>> {
-    let listed = std::process::Command::new("git")
+    let output = std::process::Command::new("git")
         .args(["ls-files", "--cached", "--others", "--exclude-standard"])
         .current_dir(root)
         .output()
         .context("git ls-files")?;
     let mut sources = Vec::new();
-    for path in String::from_utf8(listed.stdout)?.lines() {
-        let full: PathBuf = root.join(path);
+    for path in String::from_utf8(output.stdout)?.lines() {
+        let full_path: PathBuf = root.join(path);
         // A tracked file may have been deleted in the working tree; a binary one has no words.
-        if let Ok(text) = std::fs::read_to_string(&full) {
+        if let Ok(text) = std::fs::read_to_string(&full_path) {
             sources.push(Source { path: path.to_owned(), text });
         }
     }
@@ -84,7 +84,7 @@ mod tests {
     use std::path::Path;
 
     #[test]
-    fn the_house_is_tidy() {
+    fn repository_passes_tidy() {
         if !crate::suite::is_installed("git") {
             return println!("skipped: git missing");
         }

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Breach, Source};
+use super::{Source, Violation};
 
 /// The broker's modules, lowest layer first. Modules of one layer may not import each other.
 const BROKER_LAYERS: &[&[&str]] = &[
@@ -44,46 +44,46 @@ const ACYCLIC_CRATES: [&str; 3] = ["cli/src/", "crates/engine/src/", "operator/s
 /// For each module, the names that it imports from the crate root, each with one importing file.
 type Imports<'a> = BTreeMap<&'a str, BTreeMap<String, &'a str>>;
 
-pub(super) fn check(sources: &[Source]) -> Vec<Breach> {
-    let mut breaches = check_layers(&imports(sources, "broker/src/"));
+pub(super) fn check(sources: &[Source]) -> Vec<Violation> {
+    let mut violations = check_layers(&imports(sources, "broker/src/"));
     for root in ACYCLIC_CRATES {
-        breaches.extend(check_cycles(&imports(sources, root)));
+        violations.extend(check_cycles(&imports(sources, root)));
     }
-    breaches
+    violations
 }
 
-fn check_layers(imports: &Imports<'_>) -> Vec<Breach> {
+fn check_layers(imports: &Imports<'_>) -> Vec<Violation> {
     let layer = |module: &str| BROKER_LAYERS.iter().position(|layer| layer.contains(&module));
-    let mut breaches = Vec::new();
+    let mut violations = Vec::new();
     for (module, targets) in imports {
-        let Some(own) = layer(module) else {
+        let Some(own_layer) = layer(module) else {
             let advice = "assign it a layer in xtask/src/tidy/modules.rs";
-            breaches.push(Breach::new(format!("broker/src/{module}"), advice));
+            violations.push(Violation::new(format!("broker/src/{module}"), advice));
             continue;
         };
         for (target, path) in targets {
             // A name without a layer is a re-export of the crate root, which is above all layers.
-            if layer(target).is_none_or(|other| other >= own) {
+            if layer(target).is_none_or(|other| other >= own_layer) {
                 let advice =
                     format!("`{module}` imports `{target}`, which is not in a lower layer");
-                breaches.push(Breach::new(*path, advice));
+                violations.push(Violation::new(*path, advice));
             }
         }
     }
-    breaches
+    violations
 }
 
-fn check_cycles(imports: &Imports<'_>) -> Vec<Breach> {
-    let mut breaches = Vec::new();
+fn check_cycles(imports: &Imports<'_>) -> Vec<Violation> {
+    let mut violations = Vec::new();
     for (module, targets) in imports {
         for (target, path) in targets {
             if depends_on(imports, target, module) {
                 let advice = format!("`{module}` imports `{target}`, which depends on `{module}`");
-                breaches.push(Breach::new(*path, advice));
+                violations.push(Violation::new(*path, advice));
             }
         }
     }
-    breaches
+    violations
 }
 
 fn depends_on(imports: &Imports<'_>, from: &str, to: &str) -> bool {
@@ -152,7 +152,7 @@ fn first_segments(text: &str) -> Vec<&str> {
 mod tests {
     use super::*;
 
-    fn breaches(files: &[(&str, &str)]) -> usize {
+    fn violations(files: &[(&str, &str)]) -> usize {
         let source = |&(path, text): &(&str, &str)| Source { path: path.into(), text: text.into() };
         check(&files.iter().map(source).collect::<Vec<_>>()).len()
     }
@@ -168,7 +168,7 @@ mod tests {
             "use crate::*;",
             "use crate::controller_client::AskError;",
         ] {
-            assert_eq!(breaches(&[("broker/src/partition/flush.rs", text)]), 1, "{text}");
+            assert_eq!(violations(&[("broker/src/partition/flush.rs", text)]), 1, "{text}");
         }
     }
 
@@ -180,13 +180,13 @@ mod tests {
             "/// See [`crate::shard`].",
             "mod tests {\n    use crate::shard;\n}",
         ] {
-            assert_eq!(breaches(&[("broker/src/partition/flush.rs", text)]), 0, "{text}");
+            assert_eq!(violations(&[("broker/src/partition/flush.rs", text)]), 0, "{text}");
         }
     }
 
     #[test]
     fn a_new_broker_module_needs_a_layer() {
-        assert_eq!(breaches(&[("broker/src/shared/mod.rs", "")]), 1);
+        assert_eq!(violations(&[("broker/src/shared/mod.rs", "")]), 1);
     }
 
     #[test]
@@ -198,8 +198,8 @@ mod tests {
                 (&paths[1], "use super::c;"),
                 (&paths[2], "use crate::a::A;"),
             ];
-            assert_eq!(breaches(&files[..2]), 0, "{root}");
-            assert_eq!(breaches(&files), 3, "{root}");
+            assert_eq!(violations(&files[..2]), 0, "{root}");
+            assert_eq!(violations(&files), 3, "{root}");
         }
     }
 }

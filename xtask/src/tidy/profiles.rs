@@ -1,8 +1,8 @@
 //! The `shipped` profile must not inherit the low optimization levels that speed up `release` builds.
 
-use super::{Breach, Source};
+use super::{Source, Violation};
 
-pub(super) fn check(sources: &[Source]) -> Vec<Breach> {
+pub(super) fn check(sources: &[Source]) -> Vec<Violation> {
     let Some(manifest) = sources.iter().find(|source| source.path == "Cargo.toml") else {
         return Vec::new();
     };
@@ -10,7 +10,9 @@ pub(super) fn check(sources: &[Source]) -> Vec<Breach> {
     packages(&manifest.text, "[profile.release.package]")
         .into_iter()
         .filter(|name| !shipped.contains(name))
-        .map(|name| Breach::new("Cargo.toml", format!("add `{name}` to [profile.shipped.package]")))
+        .map(|name| {
+            Violation::new("Cargo.toml", format!("add `{name}` to [profile.shipped.package]"))
+        })
         .collect()
 }
 
@@ -33,8 +35,8 @@ mod tests {
     fn an_inherited_override_is_reported() {
         let text = "[profile.release.package]\n# Cold.\na.opt-level = 0\nb = { opt-level = 0 }\n\
                     [profile.shipped.package]\na.opt-level = 3\n";
-        let breaches = check(&[Source { path: "Cargo.toml".into(), text: text.into() }]);
-        let advice: Vec<_> = breaches.into_iter().map(|breach| breach.advice).collect();
+        let violations = check(&[Source { path: "Cargo.toml".into(), text: text.into() }]);
+        let advice: Vec<_> = violations.into_iter().map(|violation| violation.advice).collect();
         assert_eq!(advice, ["add `b` to [profile.shipped.package]"]);
     }
 }

@@ -107,10 +107,10 @@ cluster! {
 }
 
 impl Rule for wire::ElectLeadersRequest {
-    fn authorize(&mut self, call: &RequestContext) -> Verdict<Self::Response> {
+    fn authorize(&mut self, ctx: &RequestContext) -> Verdict<Self::Response> {
         use wire::elect_leaders::response::{PartitionResult, ReplicaElectionResult};
-        require(call.allows_on_cluster(Alter), || Self::Response {
-            error_code: if call.version >= 1 { CLUSTER_DENIED } else { 0 },
+        require(ctx.allows_on_cluster(Alter), || Self::Response {
+            error_code: if ctx.version >= 1 { CLUSTER_DENIED } else { 0 },
             replica_election_results: each(
                 self.topic_partitions.as_deref().unwrap_or_default(),
                 |topic| ReplicaElectionResult {
@@ -133,7 +133,7 @@ impl Rule for wire::ElectLeadersRequest {
 }
 
 impl Rule for wire::AlterReplicaLogDirsRequest {
-    fn authorize(&mut self, call: &RequestContext) -> Verdict<Self::Response> {
+    fn authorize(&mut self, ctx: &RequestContext) -> Verdict<Self::Response> {
         use wire::alter_replica_log_dirs::response::{
             AlterReplicaLogDirPartitionResult as Partition, AlterReplicaLogDirTopicResult as Topic,
         };
@@ -146,7 +146,7 @@ impl Rule for wire::AlterReplicaLogDirsRequest {
             }),
             ..Default::default()
         });
-        require(call.allows_on_cluster(Alter), || Self::Response {
+        require(ctx.allows_on_cluster(Alter), || Self::Response {
             results: results.collect(),
             ..Default::default()
         })
@@ -154,8 +154,8 @@ impl Rule for wire::AlterReplicaLogDirsRequest {
 }
 
 impl Rule for wire::CreateAclsRequest {
-    fn authorize(&mut self, call: &RequestContext) -> Verdict<Self::Response> {
-        require(call.allows_on_cluster(Alter), || {
+    fn authorize(&mut self, ctx: &RequestContext) -> Verdict<Self::Response> {
+        require(ctx.allows_on_cluster(Alter), || {
             create_acls::response(each(&self.creations, denied))
         })
     }
@@ -166,10 +166,8 @@ impl Rule for wire::CreateAclsRequest {
 }
 
 impl Rule for wire::DeleteAclsRequest {
-    fn authorize(&mut self, call: &RequestContext) -> Verdict<Self::Response> {
-        require(call.allows_on_cluster(Alter), || {
-            delete_acls::response(each(&self.filters, denied))
-        })
+    fn authorize(&mut self, ctx: &RequestContext) -> Verdict<Self::Response> {
+        require(ctx.allows_on_cluster(Alter), || delete_acls::response(each(&self.filters, denied)))
     }
 
     fn changes(&self) -> Vec<String> {
@@ -178,8 +176,8 @@ impl Rule for wire::DeleteAclsRequest {
 }
 
 impl Rule for wire::AlterClientQuotasRequest {
-    fn authorize(&mut self, call: &RequestContext) -> Verdict<Self::Response> {
-        require(call.allows_on_cluster(AlterConfigs), || {
+    fn authorize(&mut self, ctx: &RequestContext) -> Verdict<Self::Response> {
+        require(ctx.allows_on_cluster(AlterConfigs), || {
             alter_client_quotas::response(self, each(&self.entries, denied))
         })
     }
@@ -196,8 +194,8 @@ impl Rule for wire::AlterClientQuotasRequest {
 }
 
 impl Rule for wire::AlterUserScramCredentialsRequest {
-    fn authorize(&mut self, call: &RequestContext) -> Verdict<Self::Response> {
-        require(call.allows_on_cluster(Alter), || {
+    fn authorize(&mut self, ctx: &RequestContext) -> Verdict<Self::Response> {
+        require(ctx.allows_on_cluster(Alter), || {
             alter_user_scram_credentials::response(
                 self,
                 [each(&self.deletions, denied), each(&self.upsertions, denied)].concat(),

@@ -27,7 +27,7 @@ macro_rules! members {
 members!(JoinGroupRequest, SyncGroupRequest, HeartbeatRequest, LeaveGroupRequest);
 
 impl Rule for wire::FindCoordinatorRequest {
-    fn authorize(&mut self, call: &RequestContext) -> Verdict<Self::Response> {
+    fn authorize(&mut self, ctx: &RequestContext) -> Verdict<Self::Response> {
         use wire::find_coordinator::response::Coordinator;
         let kind = match self.key_type {
             0 => Group,
@@ -35,11 +35,11 @@ impl Rule for wire::FindCoordinatorRequest {
             _ => Cluster,
         };
         let allows = |key: &str| match kind {
-            Cluster => call.allows(ClusterAction, kind, CLUSTER_NAME),
-            _ => call.allows(Describe, kind, key),
+            Cluster => ctx.allows(ClusterAction, kind, CLUSTER_NAME),
+            _ => ctx.allows(Describe, kind, key),
         };
         let error_code = denied_code(kind);
-        if call.version < 4 {
+        if ctx.version < 4 {
             return require(allows(&self.key), || Self::Response {
                 error_code,
                 node_id: -1,
@@ -61,10 +61,10 @@ impl Rule for wire::FindCoordinatorRequest {
 }
 
 impl Rule for wire::DescribeGroupsRequest {
-    fn authorize(&mut self, call: &RequestContext) -> Verdict<Self::Response> {
+    fn authorize(&mut self, ctx: &RequestContext) -> Verdict<Self::Response> {
         use wire::describe_groups::response::DescribedGroup;
         let denied = remove_denied(&mut self.groups, |id| {
-            (!call.allows(Describe, Group, id)).then(|| DescribedGroup {
+            (!ctx.allows(Describe, Group, id)).then(|| DescribedGroup {
                 group_id: id.clone(),
                 error_code: GROUP_DENIED,
                 ..Default::default()
@@ -75,21 +75,21 @@ impl Rule for wire::DescribeGroupsRequest {
 }
 
 impl Rule for wire::ListGroupsRequest {
-    fn authorize(&mut self, call: &RequestContext) -> Verdict<Self::Response> {
-        if call.would_allow_on_cluster(Describe) {
+    fn authorize(&mut self, ctx: &RequestContext) -> Verdict<Self::Response> {
+        if ctx.would_allow_on_cluster(Describe) {
             return Ok(None);
         }
-        amend(|response: &mut Self::Response, call| {
-            response.groups.retain(|it| call.would_allow(Describe, Group, &it.group_id));
+        amend(|response: &mut Self::Response, ctx| {
+            response.groups.retain(|it| ctx.would_allow(Describe, Group, &it.group_id));
         })
     }
 }
 
 impl Rule for wire::DeleteGroupsRequest {
-    fn authorize(&mut self, call: &RequestContext) -> Verdict<Self::Response> {
+    fn authorize(&mut self, ctx: &RequestContext) -> Verdict<Self::Response> {
         use wire::delete_groups::response::DeletableGroupResult;
         let denied = remove_denied(&mut self.groups_names, |id| {
-            (!call.allows(Delete, Group, id)).then(|| DeletableGroupResult {
+            (!ctx.allows(Delete, Group, id)).then(|| DeletableGroupResult {
                 group_id: id.clone(),
                 error_code: GROUP_DENIED,
                 ..Default::default()
@@ -104,11 +104,11 @@ impl Rule for wire::DeleteGroupsRequest {
 }
 
 impl Rule for wire::ResetGroupOffsetsRequest {
-    fn authorize(&mut self, call: &RequestContext) -> Verdict<Self::Response> {
+    fn authorize(&mut self, ctx: &RequestContext) -> Verdict<Self::Response> {
         let denied = |error_code| Self::Response { error_code, ..Default::default() };
-        require(call.allows(Read, Group, &self.group_id), || denied(GROUP_DENIED))?;
+        require(ctx.allows(Read, Group, &self.group_id), || denied(GROUP_DENIED))?;
         // A reset is atomic, so one denied topic denies all of it.
-        require(self.topics.iter().all(|it| call.allows(Read, Topic, &it.name)), || {
+        require(self.topics.iter().all(|it| ctx.allows(Read, Topic, &it.name)), || {
             denied(TOPIC_DENIED)
         })
     }
@@ -119,20 +119,20 @@ impl Rule for wire::ResetGroupOffsetsRequest {
 }
 
 impl Rule for wire::OffsetCommitRequest {
-    fn authorize(&mut self, call: &RequestContext) -> Verdict<Self::Response> {
+    fn authorize(&mut self, ctx: &RequestContext) -> Verdict<Self::Response> {
         use wire::offset_commit::response::{
             OffsetCommitResponsePartition, OffsetCommitResponseTopic,
         };
-        let (may_commit, state) = (call.allows(Read, Group, &self.group_id), call.state());
+        let (may_commit, state) = (ctx.allows(Read, Group, &self.group_id), ctx.state());
         let denied = remove_denied(&mut self.topics, |topic| {
-            let name = match call.version {
+            let name = match ctx.version {
                 ..10 => Some(&*topic.name),
                 _ => state.image.topic_by_id(topic.topic_id).map(|it| &*it.name),
             };
             let error_code = match name {
                 _ if !may_commit => GROUP_DENIED,
                 None => ErrorCode::UnknownTopicId.number(),
-                Some(name) if call.allows(Read, Topic, name) => return None,
+                Some(name) if ctx.allows(Read, Topic, name) => return None,
                 Some(_) => TOPIC_DENIED,
             };
             let partitions = each(&topic.partitions, |it| OffsetCommitResponsePartition {
@@ -155,16 +155,16 @@ impl Rule for wire::OffsetCommitRequest {
 }
 
 impl Rule for wire::OffsetDeleteRequest {
-    fn authorize(&mut self, call: &RequestContext) -> Verdict<Self::Response> {
+    fn authorize(&mut self, ctx: &RequestContext) -> Verdict<Self::Response> {
         use wire::offset_delete::response::{
             OffsetDeleteResponsePartition, OffsetDeleteResponseTopic,
         };
-        require(call.allows(Delete, Group, &self.group_id), || Self::Response {
+        require(ctx.allows(Delete, Group, &self.group_id), || Self::Response {
             error_code: GROUP_DENIED,
             ..Default::default()
         })?;
         let denied = remove_denied(&mut self.topics, |topic| {
-            (!call.allows(Read, Topic, &topic.name)).then(|| OffsetDeleteResponseTopic {
+            (!ctx.allows(Read, Topic, &topic.name)).then(|| OffsetDeleteResponseTopic {
                 name: topic.name.clone(),
                 partitions: each(&topic.partitions, |it| OffsetDeleteResponsePartition {
                     partition_index: it.partition_index,

@@ -16,21 +16,21 @@ macro_rules! topics_of {
 }
 
 impl Rule for wire::ConsumerGroupHeartbeatRequest {
-    fn authorize(&mut self, call: &RequestContext) -> Verdict<Self::Response> {
+    fn authorize(&mut self, ctx: &RequestContext) -> Verdict<Self::Response> {
         let denied = |error_code| Self::Response { error_code, ..Default::default() };
-        require(call.allows(Read, Group, &self.group_id), || denied(GROUP_DENIED))?;
+        require(ctx.allows(Read, Group, &self.group_id), || denied(GROUP_DENIED))?;
         let mut topics = self.subscribed_topic_names.iter().flatten();
-        require(topics.all(|it| call.allows(Describe, Topic, it)), || denied(TOPIC_DENIED))
+        require(topics.all(|it| ctx.allows(Describe, Topic, it)), || denied(TOPIC_DENIED))
     }
 }
 
 impl Rule for wire::StreamsGroupHeartbeatRequest {
-    fn authorize(&mut self, call: &RequestContext) -> Verdict<Self::Response> {
+    fn authorize(&mut self, ctx: &RequestContext) -> Verdict<Self::Response> {
         let denied = |error_code| Self::Response { error_code, ..Default::default() };
-        require(call.allows(Read, Group, &self.group_id), || denied(GROUP_DENIED))?;
+        require(ctx.allows(Read, Group, &self.group_id), || denied(GROUP_DENIED))?;
         let mut topics =
             self.topology.iter().flat_map(|it| &it.subtopologies).flat_map(|it| topics_of!(it));
-        require(topics.all(|it| call.allows(Describe, Topic, it)), || denied(TOPIC_DENIED))
+        require(topics.all(|it| ctx.allows(Describe, Topic, it)), || denied(TOPIC_DENIED))
     }
 }
 

@@ -32,7 +32,7 @@ type Verdict<R> = Result<Option<Amend<R>>, R>;
 /// How requests of one API are authorized and audited.
 pub(super) trait Rule: Request {
     /// Called only for clients that ACLs apply to.
-    fn authorize(&mut self, call: &RequestContext) -> Verdict<Self::Response>;
+    fn authorize(&mut self, ctx: &RequestContext) -> Verdict<Self::Response>;
 
     /// The administrative changes that the request asks for, one per audit line. Must contain no secret.
     fn changes(&self) -> Vec<String> {
@@ -45,8 +45,8 @@ pub(super) trait Rule: Request {
     }
 }
 
-pub(super) fn check<R: Rule>(call: &RequestContext, request: &mut R) -> Verdict<R::Response> {
-    if call.is_unrestricted() { Ok(None) } else { request.authorize(call) }
+pub(super) fn check<R: Rule>(ctx: &RequestContext, request: &mut R) -> Verdict<R::Response> {
+    if ctx.is_unrestricted() { Ok(None) } else { request.authorize(ctx) }
 }
 
 /// Allows or denies the whole request.

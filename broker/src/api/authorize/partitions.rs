@@ -10,12 +10,12 @@ use super::{
 use crate::api::context::RequestContext;
 
 impl Rule for wire::ListOffsetsRequest {
-    fn authorize(&mut self, call: &RequestContext) -> Verdict<Self::Response> {
+    fn authorize(&mut self, ctx: &RequestContext) -> Verdict<Self::Response> {
         use wire::list_offsets::response::{
             ListOffsetsPartitionResponse, ListOffsetsTopicResponse,
         };
         let denied = remove_denied(&mut self.topics, |topic| {
-            (!call.allows(Describe, Topic, &topic.name)).then(|| ListOffsetsTopicResponse {
+            (!ctx.allows(Describe, Topic, &topic.name)).then(|| ListOffsetsTopicResponse {
                 name: topic.name.clone(),
                 partitions: each(&topic.partitions, |it| ListOffsetsPartitionResponse {
                     partition_index: it.partition_index,
@@ -30,12 +30,12 @@ impl Rule for wire::ListOffsetsRequest {
 }
 
 impl Rule for wire::ListTimestampsRequest {
-    fn authorize(&mut self, call: &RequestContext) -> Verdict<Self::Response> {
+    fn authorize(&mut self, ctx: &RequestContext) -> Verdict<Self::Response> {
         use wire::list_timestamps::response::{
             ListTimestampsPartitionResponse, ListTimestampsTopicResponse,
         };
         let denied = remove_denied(&mut self.topics, |topic| {
-            (!call.allows(Describe, Topic, &topic.name)).then(|| ListTimestampsTopicResponse {
+            (!ctx.allows(Describe, Topic, &topic.name)).then(|| ListTimestampsTopicResponse {
                 name: topic.name.clone(),
                 partitions: each(&topic.partitions, |it| ListTimestampsPartitionResponse {
                     index: it.index,
@@ -51,13 +51,13 @@ impl Rule for wire::ListTimestampsRequest {
 }
 
 impl Rule for wire::OffsetForLeaderEpochRequest {
-    fn authorize(&mut self, call: &RequestContext) -> Verdict<Self::Response> {
+    fn authorize(&mut self, ctx: &RequestContext) -> Verdict<Self::Response> {
         use wire::offset_for_leader_epoch::response::{EpochEndOffset, OffsetForLeaderTopicResult};
-        if call.would_allow_on_cluster(ClusterAction) {
+        if ctx.would_allow_on_cluster(ClusterAction) {
             return Ok(None);
         }
         let denied = remove_denied(&mut self.topics, |topic| {
-            (!call.allows(Describe, Topic, &topic.topic)).then(|| OffsetForLeaderTopicResult {
+            (!ctx.allows(Describe, Topic, &topic.topic)).then(|| OffsetForLeaderTopicResult {
                 topic: topic.topic.clone(),
                 partitions: each(&topic.partitions, |it| EpochEndOffset {
                     partition: it.partition,
@@ -72,12 +72,12 @@ impl Rule for wire::OffsetForLeaderEpochRequest {
 }
 
 impl Rule for wire::DeleteRecordsRequest {
-    fn authorize(&mut self, call: &RequestContext) -> Verdict<Self::Response> {
+    fn authorize(&mut self, ctx: &RequestContext) -> Verdict<Self::Response> {
         use wire::delete_records::response::{
             DeleteRecordsPartitionResult, DeleteRecordsTopicResult,
         };
         let denied = remove_denied(&mut self.topics, |topic| {
-            (!call.allows(Delete, Topic, &topic.name)).then(|| DeleteRecordsTopicResult {
+            (!ctx.allows(Delete, Topic, &topic.name)).then(|| DeleteRecordsTopicResult {
                 name: topic.name.clone(),
                 partitions: each(&topic.partitions, |it| DeleteRecordsPartitionResult {
                     partition_index: it.partition_index,
@@ -103,10 +103,10 @@ impl Rule for wire::DeleteRecordsRequest {
 }
 
 impl Rule for wire::DescribeProducersRequest {
-    fn authorize(&mut self, call: &RequestContext) -> Verdict<Self::Response> {
+    fn authorize(&mut self, ctx: &RequestContext) -> Verdict<Self::Response> {
         use wire::describe_producers::response::{PartitionResponse, TopicResponse};
         let denied = remove_denied(&mut self.topics, |topic| {
-            (!call.allows(Read, Topic, &topic.name)).then(|| TopicResponse {
+            (!ctx.allows(Read, Topic, &topic.name)).then(|| TopicResponse {
                 name: topic.name.clone(),
                 partitions: each(&topic.partition_indexes, |it| PartitionResponse {
                     partition_index: *it,
@@ -121,11 +121,11 @@ impl Rule for wire::DescribeProducersRequest {
 }
 
 impl Rule for wire::InitProducerIdRequest {
-    fn authorize(&mut self, call: &RequestContext) -> Verdict<Self::Response> {
+    fn authorize(&mut self, ctx: &RequestContext) -> Verdict<Self::Response> {
         let (is_allowed, error_code) = match &self.transactional_id {
-            Some(id) => (call.allows(Write, TransactionalId, id), TRANSACTION_DENIED),
+            Some(id) => (ctx.allows(Write, TransactionalId, id), TRANSACTION_DENIED),
             None => (
-                call.may_write_any_topic() || call.allows_on_cluster(IdempotentWrite),
+                ctx.may_write_any_topic() || ctx.allows_on_cluster(IdempotentWrite),
                 CLUSTER_DENIED,
             ),
         };

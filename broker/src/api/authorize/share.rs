@@ -7,11 +7,11 @@ use super::{GROUP_DENIED, Rule, TOPIC_DENIED, Verdict, each, require};
 use crate::api::context::RequestContext;
 
 impl Rule for wire::ShareGroupHeartbeatRequest {
-    fn authorize(&mut self, call: &RequestContext) -> Verdict<Self::Response> {
+    fn authorize(&mut self, ctx: &RequestContext) -> Verdict<Self::Response> {
         let denied = |error_code| Self::Response { error_code, ..Default::default() };
-        require(call.allows(Read, Group, &self.group_id), || denied(GROUP_DENIED))?;
+        require(ctx.allows(Read, Group, &self.group_id), || denied(GROUP_DENIED))?;
         let mut topics = self.subscribed_topic_names.iter().flatten();
-        require(topics.all(|name| call.allows(Describe, Topic, name)), || denied(TOPIC_DENIED))
+        require(topics.all(|name| ctx.allows(Describe, Topic, name)), || denied(TOPIC_DENIED))
     }
 }
 

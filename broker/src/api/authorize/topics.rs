@@ -11,13 +11,13 @@ use wire::describe_configs::response::DescribeConfigsResult;
 use wire::{ErrorCode, Str, Uuid};
 
 use super::{Rule, TOPIC_DENIED, Verdict, amend, denied_code, each, remove_denied};
-use crate::api::context::{RequestContext, topic_by};
+use crate::api::context::{RequestContext, topic_by_name_or_id};
 
 impl Rule for wire::CreateTopicsRequest {
-    fn authorize(&mut self, call: &RequestContext) -> Verdict<Self::Response> {
+    fn authorize(&mut self, ctx: &RequestContext) -> Verdict<Self::Response> {
         let denied = remove_denied(&mut self.topics, |topic| {
-            let error_message = match call.may_create_topic(&topic.name) {
-                true => Some(call.check_new_topic(topic).err()?.1.into()),
+            let error_message = match ctx.may_create_topic(&topic.name) {
+                true => Some(ctx.check_new_topic(topic).err()?.1.into()),
                 false => None,
             };
             Some(CreatableTopicResult {
@@ -27,9 +27,9 @@ impl Rule for wire::CreateTopicsRequest {
                 ..Default::default()
             })
         });
-        amend(|response: &mut Self::Response, call| {
+        amend(|response: &mut Self::Response, ctx| {
             for topic in &mut response.topics {
-                if topic.error_code == 0 && !call.would_allow(DescribeConfigs, Topic, &topic.name) {
+                if topic.error_code == 0 && !ctx.would_allow(DescribeConfigs, Topic, &topic.name) {
                     *topic = CreatableTopicResult {
                         name: topic.name.clone(),
                         topic_id: topic.topic_id,
@@ -53,21 +53,20 @@ impl Rule for wire::CreateTopicsRequest {
 }
 
 impl Rule for wire::DeleteTopicsRequest {
-    fn authorize(&mut self, call: &RequestContext) -> Verdict<Self::Response> {
-        if call.would_allow_on_cluster(Delete) {
+    fn authorize(&mut self, ctx: &RequestContext) -> Verdict<Self::Response> {
+        if ctx.would_allow_on_cluster(Delete) {
             return Ok(None);
         }
-        let mut denied = remove_denied(&mut self.topic_names, |name| {
-            deny_deletion(call, Some(name), Uuid::ZERO)
-        });
+        let mut denied =
+            remove_denied(&mut self.topic_names, |name| deny_deletion(ctx, Some(name), Uuid::ZERO));
         denied.extend(remove_denied(&mut self.topics, |topic| {
-            deny_deletion(call, topic.name.as_ref(), topic.topic_id)
+            deny_deletion(ctx, topic.name.as_ref(), topic.topic_id)
         }));
         amend(|response: &mut Self::Response, _| response.responses.extend(denied))
     }
 
-    fn audit_lines(&self, call: &RequestContext) -> Vec<String> {
-        let state = call.state();
+    fn audit_lines(&self, ctx: &RequestContext) -> Vec<String> {
+        let state = ctx.state();
         let topics =
             each(&self.topics, |it| match (&it.name, state.image.topic_by_id(it.topic_id)) {
                 (Some(name), _) => name.to_string(),
@@ -79,18 +78,18 @@ impl Rule for wire::DeleteTopicsRequest {
 }
 
 fn deny_deletion(
-    call: &RequestContext,
+    ctx: &RequestContext,
     name: Option<&Str>,
     topic_id: Uuid,
 ) -> Option<DeletableTopicResult> {
-    let state = call.state();
-    let existing =
-        topic_by(&state, name.map_or("", Str::as_str), topic_id).map(|topic| &*topic.name);
+    let state = ctx.state();
+    let existing = topic_by_name_or_id(&state, name.map_or("", Str::as_str), topic_id)
+        .map(|topic| &*topic.name);
     let code = match name.map(Str::as_str).or(existing) {
         _ if name.is_some() != topic_id.is_zero() => ErrorCode::InvalidRequest,
         None => ErrorCode::UnknownTopicId,
-        Some(name) if call.allows(Delete, Topic, name) => return None,
-        Some(name) if existing.is_none() && call.would_allow(Describe, Topic, name) => {
+        Some(name) if ctx.allows(Delete, Topic, name) => return None,
+        Some(name) if existing.is_none() && ctx.would_allow(Describe, Topic, name) => {
             ErrorCode::UnknownTopicOrPartition
         }
         Some(_) => ErrorCode::TopicAuthorizationFailed,
@@ -104,9 +103,9 @@ fn deny_deletion(
 }
 
 impl Rule for wire::CreatePartitionsRequest {
-    fn authorize(&mut self, call: &RequestContext) -> Verdict<Self::Response> {
+    fn authorize(&mut self, ctx: &RequestContext) -> Verdict<Self::Response> {
         let denied = remove_denied(&mut self.topics, |topic| {
-            (!call.allows(Alter, Topic, &topic.name)).then(|| CreatePartitionsTopicResult {
+            (!ctx.allows(Alter, Topic, &topic.name)).then(|| CreatePartitionsTopicResult {
                 name: topic.name.clone(),
                 error_code: TOPIC_DENIED,
                 ..Default::default()
@@ -125,15 +124,10 @@ impl Rule for wire::CreatePartitionsRequest {
 }
 
 impl Rule for wire::DescribeConfigsRequest {
-    fn authorize(&mut self, call: &RequestContext) -> Verdict<Self::Response> {
+    fn authorize(&mut self, ctx: &RequestContext) -> Verdict<Self::Response> {
         let denied = remove_denied(&mut self.resources, |it| {
             Some(DescribeConfigsResult {
-                error_code: deny_config(
-                    call,
-                    DescribeConfigs,
-                    it.resource_type,
-                    &it.resource_name,
-                )?,
+                error_code: deny_config(ctx, DescribeConfigs, it.resource_type, &it.resource_name)?,
                 error_message: None,
                 resource_type: it.resource_type,
                 resource_name: it.resource_name.clone(),
@@ -196,7 +190,7 @@ alter_configs!(IncrementalAlterConfigsRequest, incremental_alter_configs, |confi
 
 /// The error code, if the operation on a resource's settings is denied.
 fn deny_config(
-    call: &RequestContext,
+    ctx: &RequestContext,
     operation: Operation,
     resource_type: i8,
     name: &str,
@@ -206,7 +200,7 @@ fn deny_config(
         Resource::GROUP => (Group, name),
         _ => (Cluster, CLUSTER_NAME),
     };
-    (!call.allows(operation, kind, name)).then(|| denied_code(kind))
+    (!ctx.allows(operation, kind, name)).then(|| denied_code(kind))
 }
 
 /// Shows a value only if its key is known not to hold a secret.

@@ -22,21 +22,21 @@ use crate::api::context::RequestContext;
 use crate::api::txn::add_partitions_to_txn::BROKERS_SINCE;
 
 impl Rule for wire::AddPartitionsToTxnRequest {
-    fn authorize(&mut self, call: &RequestContext) -> Verdict<Self::Response> {
-        if call.version >= BROKERS_SINCE {
-            return require(call.is_broker(), || Self::Response {
+    fn authorize(&mut self, ctx: &RequestContext) -> Verdict<Self::Response> {
+        if ctx.version >= BROKERS_SINCE {
+            return require(ctx.is_broker(), || Self::Response {
                 error_code: CLUSTER_DENIED,
                 ..Default::default()
             });
         }
         let topics = &self.v3_and_below_topics;
-        let may_transact = call.allows(Write, TransactionalId, &self.v3_and_below_transactional_id);
-        if may_transact && topics.iter().all(|topic| call.allows(Write, Topic, &topic.name)) {
+        let may_transact = ctx.allows(Write, TransactionalId, &self.v3_and_below_transactional_id);
+        if may_transact && topics.iter().all(|topic| ctx.allows(Write, Topic, &topic.name)) {
             return Ok(None);
         }
         let results = each(topics, |topic| {
             let partition_error_code =
-                match (may_transact, call.would_allow(Write, Topic, &topic.name)) {
+                match (may_transact, ctx.would_allow(Write, Topic, &topic.name)) {
                     (false, _) => TRANSACTION_DENIED,
                     (true, false) => TOPIC_DENIED,
                     (true, true) => ErrorCode::OperationNotAttempted.number(),
@@ -57,16 +57,16 @@ impl Rule for wire::AddPartitionsToTxnRequest {
 }
 
 /// The error for a client that may not commit this group's offsets in this transaction.
-fn deny_offsets(call: &RequestContext, transactional_id: &str, group: &str) -> Option<i16> {
-    if !call.allows(Write, TransactionalId, transactional_id) {
+fn deny_offsets(ctx: &RequestContext, transactional_id: &str, group: &str) -> Option<i16> {
+    if !ctx.allows(Write, TransactionalId, transactional_id) {
         return Some(TRANSACTION_DENIED);
     }
-    (!call.allows(Read, Group, group)).then_some(GROUP_DENIED)
+    (!ctx.allows(Read, Group, group)).then_some(GROUP_DENIED)
 }
 
 impl Rule for wire::AddOffsetsToTxnRequest {
-    fn authorize(&mut self, call: &RequestContext) -> Verdict<Self::Response> {
-        match deny_offsets(call, &self.transactional_id, &self.group_id) {
+    fn authorize(&mut self, ctx: &RequestContext) -> Verdict<Self::Response> {
+        match deny_offsets(ctx, &self.transactional_id, &self.group_id) {
             Some(error_code) => Err(Self::Response { error_code, ..Default::default() }),
             None => Ok(None),
         }
@@ -74,17 +74,17 @@ impl Rule for wire::AddOffsetsToTxnRequest {
 }
 
 impl Rule for wire::TxnOffsetCommitRequest {
-    fn authorize(&mut self, call: &RequestContext) -> Verdict<Self::Response> {
-        let (state, for_all) =
-            (call.state(), deny_offsets(call, &self.transactional_id, &self.group_id));
+    fn authorize(&mut self, ctx: &RequestContext) -> Verdict<Self::Response> {
+        let (state, request_error) =
+            (ctx.state(), deny_offsets(ctx, &self.transactional_id, &self.group_id));
         let denied = remove_denied(&mut self.topics, |topic| {
-            let error_code = for_all.or_else(|| {
+            let error_code = request_error.or_else(|| {
                 let name = match state.image.topic_by_id(topic.topic_id) {
-                    Some(known) => &*known.name,
+                    Some(existing) => &*existing.name,
                     None if topic.topic_id.is_zero() => &*topic.name,
                     None => return Some(ErrorCode::UnknownTopicId.number()),
                 };
-                (!call.allows(Read, Topic, name)).then_some(TOPIC_DENIED)
+                (!ctx.allows(Read, Topic, name)).then_some(TOPIC_DENIED)
             })?;
             let partitions = each(&topic.partitions, |it| TxnOffsetCommitResponsePartition {
                 partition_index: it.partition_index,
@@ -103,8 +103,8 @@ impl Rule for wire::TxnOffsetCommitRequest {
 }
 
 impl Rule for wire::EndTxnRequest {
-    fn authorize(&mut self, call: &RequestContext) -> Verdict<Self::Response> {
-        require(call.allows(Write, TransactionalId, &self.transactional_id), || Self::Response {
+    fn authorize(&mut self, ctx: &RequestContext) -> Verdict<Self::Response> {
+        require(ctx.allows(Write, TransactionalId, &self.transactional_id), || Self::Response {
             error_code: TRANSACTION_DENIED,
             ..Default::default()
         })
@@ -112,8 +112,8 @@ impl Rule for wire::EndTxnRequest {
 }
 
 impl Rule for wire::WriteTxnMarkersRequest {
-    fn authorize(&mut self, call: &RequestContext) -> Verdict<Self::Response> {
-        if call.would_allow_on_cluster(Alter) || call.is_broker() {
+    fn authorize(&mut self, ctx: &RequestContext) -> Verdict<Self::Response> {
+        if ctx.would_allow_on_cluster(Alter) || ctx.is_broker() {
             return Ok(None);
         }
         let denied = |index: &i32| WritableTxnMarkerPartitionResult {
@@ -141,17 +141,17 @@ impl Rule for wire::WriteTxnMarkersRequest {
 }
 
 impl Rule for wire::DescribeTransactionsRequest {
-    fn authorize(&mut self, call: &RequestContext) -> Verdict<Self::Response> {
+    fn authorize(&mut self, ctx: &RequestContext) -> Verdict<Self::Response> {
         let denied = remove_denied(&mut self.transactional_ids, |id| {
-            (!call.allows(Describe, TransactionalId, id)).then(|| TransactionState {
+            (!ctx.allows(Describe, TransactionalId, id)).then(|| TransactionState {
                 transactional_id: id.clone(),
                 error_code: TRANSACTION_DENIED,
                 ..Default::default()
             })
         });
-        amend(|response: &mut Self::Response, call| {
+        amend(|response: &mut Self::Response, ctx| {
             for state in &mut response.transaction_states {
-                state.topics.retain(|it| call.would_allow(Describe, Topic, &it.topic));
+                state.topics.retain(|it| ctx.would_allow(Describe, Topic, &it.topic));
             }
             response.transaction_states.extend(denied);
         })
@@ -160,9 +160,9 @@ impl Rule for wire::DescribeTransactionsRequest {
 
 impl Rule for wire::ListTransactionsRequest {
     fn authorize(&mut self, _: &RequestContext) -> Verdict<Self::Response> {
-        amend(|response: &mut Self::Response, call| {
+        amend(|response: &mut Self::Response, ctx| {
             let listed = &mut response.transaction_states;
-            listed.retain(|it| call.would_allow(Describe, TransactionalId, &it.transactional_id));
+            listed.retain(|it| ctx.would_allow(Describe, TransactionalId, &it.transactional_id));
         })
     }
 }

@@ -5,35 +5,35 @@ use engine::BrokerId;
 use wire::{AddRaftVoterRequest, AddRaftVoterResponse, ErrorCode};
 
 use super::super::context::RequestContext;
-use super::super::{number, text};
+use super::super::{error_message, error_number};
 use crate::errors::KafkaCode;
 use crate::quorum::VoterChange;
 
 pub(crate) async fn handle(
-    call: RequestContext,
+    ctx: RequestContext,
     request: AddRaftVoterRequest,
 ) -> AddRaftVoterResponse {
-    let refused = |code: ErrorCode, why: &dyn std::fmt::Display| AddRaftVoterResponse {
-        error_code: number(code),
-        error_message: text(&why),
+    let error_response = |code: ErrorCode, reason: &dyn std::fmt::Display| AddRaftVoterResponse {
+        error_code: error_number(code),
+        error_message: error_message(&reason),
         ..Default::default()
     };
-    if request.cluster_id.as_ref().is_some_and(|id| **id != *call.node().cluster_id) {
-        return refused(ErrorCode::InconsistentClusterId, &"the cluster id does not match");
+    if request.cluster_id.as_ref().is_some_and(|id| **id != *ctx.node().cluster_id) {
+        return error_response(ErrorCode::InconsistentClusterId, &"the cluster id does not match");
     }
     if request.voter_id < 0 {
-        return refused(ErrorCode::InvalidRequest, &"the node id must not be negative");
+        return error_response(ErrorCode::InvalidRequest, &"the node id must not be negative");
     }
     let Some(listener) = request.listeners.first() else {
-        return refused(ErrorCode::InvalidRequest, &"the voter has no listener");
+        return error_response(ErrorCode::InvalidRequest, &"the voter has no listener");
     };
     let change = VoterChange::Add {
         node: BrokerId(request.voter_id),
         directory: request.voter_directory_id,
         address: format!("{}:{}", listener.host, listener.port),
     };
-    match call.controller().quorum.change(change).await {
+    match ctx.controller().quorum.change_voters(change).await {
         Ok(()) => AddRaftVoterResponse { error_message: None, ..Default::default() },
-        Err(error) => refused(error.code(), &error),
+        Err(error) => error_response(error.code(), &error),
     }
 }

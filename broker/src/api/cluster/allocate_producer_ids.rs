@@ -4,11 +4,11 @@
 use wire::{AllocateProducerIdsRequest, AllocateProducerIdsResponse};
 
 use super::super::context::RequestContext;
-use crate::controller::Ask;
+use crate::controller::ControllerRequest;
 
 pub(crate) async fn handle(
-    call: RequestContext,
+    ctx: RequestContext,
     request: AllocateProducerIdsRequest,
 ) -> AllocateProducerIdsResponse {
-    request.answer(call.controller()).await
+    request.handle(ctx.controller()).await
 }

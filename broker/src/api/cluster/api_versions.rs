@@ -6,7 +6,7 @@ use wire::api_versions::response::{ApiVersion, FinalizedFeatureKey, SupportedFea
 use wire::{ApiKey, ApiVersionsRequest, ApiVersionsResponse, ErrorCode, Str};
 
 use super::super::context::RequestContext;
-use super::super::{SERVED, advertised, encode, number};
+use super::super::{SERVED, advertised, encode, error_number};
 use crate::net::Reply;
 
 /// From here on, clients read a feature whose least level is 0 (KAFKA-17011).
@@ -15,31 +15,32 @@ const LEVEL_ZERO_SINCE: i16 = 4;
 const SOFTWARE_BYTES_MAX: usize = 255;
 
 pub(crate) async fn handle(
-    call: RequestContext,
+    ctx: RequestContext,
     request: ApiVersionsRequest,
 ) -> ApiVersionsResponse {
-    let refused = |code| ApiVersionsResponse { error_code: number(code), ..Default::default() };
-    let is_named = is_software_name(&request.client_software_name)
+    let error_response =
+        |code| ApiVersionsResponse { error_code: error_number(code), ..Default::default() };
+    let has_valid_software = is_software_name(&request.client_software_name)
         && is_software_name(&request.client_software_version);
-    if call.version >= 3 && !is_named {
-        return refused(ErrorCode::InvalidRequest);
+    if ctx.version >= 3 && !has_valid_software {
+        return error_response(ErrorCode::InvalidRequest);
     }
-    if is_named {
+    if has_valid_software {
         let (name, version) = (&*request.client_software_name, &*request.client_software_version);
-        call.context.client.get_or_init(|| call.logs().metrics.clients.enter(name, version));
+        ctx.context.client.get_or_init(|| ctx.logs().metrics.clients.register(name, version));
         if name.len().max(version.len()) <= SOFTWARE_BYTES_MAX {
-            call.context.software.get_or_init(|| (name.into(), version.into()));
+            ctx.context.software.get_or_init(|| (name.into(), version.into()));
         }
     }
     // An address may have passed on to another cluster or broker (KIP-1242).
-    let is_other_cluster = request.cluster_id.is_some_and(|id| *id != *call.node().cluster_id);
-    let is_other_node = request.node_id != -1 && request.node_id != call.node().id.0;
+    let is_other_cluster = request.cluster_id.is_some_and(|id| *id != *ctx.node().cluster_id);
+    let is_other_node = request.node_id != -1 && request.node_id != ctx.node().id.0;
     if is_other_cluster || is_other_node {
-        return refused(ErrorCode::RebootstrapRequired);
+        return error_response(ErrorCode::RebootstrapRequired);
     }
-    let state = call.state();
+    let state = ctx.state();
     let finalized: Vec<(&str, i16)> = state.image.features().collect();
-    let (supported_features, finalized_features) = features(FEATURES, &finalized, call.version);
+    let (supported_features, finalized_features) = features(FEATURES, &finalized, ctx.version);
     ApiVersionsResponse {
         api_keys: public_keys(state.image.subscriptions().next().is_some()),
         supported_features,
@@ -52,13 +53,13 @@ pub(crate) async fn handle(
 
 /// What a client is told that asks at a version from the future: which versions it may ask at, in the
 /// encoding of version 0.
-pub(crate) fn unsupported(call: &RequestContext) -> Reply {
+pub(crate) fn unsupported(ctx: &RequestContext) -> Reply {
     let response = ApiVersionsResponse {
-        error_code: number(ErrorCode::UnsupportedVersion),
-        api_keys: vec![told(ApiKey::ApiVersions)],
+        error_code: error_number(ErrorCode::UnsupportedVersion),
+        api_keys: vec![api_version(ApiKey::ApiVersions)],
         ..Default::default()
     };
-    encode(&response, 0, call.correlation_id)
+    encode(&response, 0, ctx.correlation_id)
 }
 
 /// Everything that is served, but for what is Klamm's own. Client metrics are offered only if there is a subscription:
@@ -71,35 +72,36 @@ fn public_keys(has_subscriptions: bool) -> Vec<ApiVersion> {
         });
     }
     keys.sort_unstable();
-    keys.into_iter().map(told).collect()
+    keys.into_iter().map(api_version).collect()
 }
 
-fn told(key: ApiKey) -> ApiVersion {
+fn api_version(key: ApiKey) -> ApiVersion {
     let (min_version, max_version) = advertised(key).into_inner();
     ApiVersion { api_key: key.number(), min_version, max_version, ..Default::default() }
 }
 
 /// Letters and digits, and between them also dots and dashes.
 fn is_software_name(name: &str) -> bool {
-    let is_end = |byte: Option<&u8>| byte.is_some_and(u8::is_ascii_alphanumeric);
+    let is_alphanumeric = |byte: Option<&u8>| byte.is_some_and(u8::is_ascii_alphanumeric);
     let bytes = name.as_bytes();
-    is_end(bytes.first())
-        && is_end(bytes.last())
+    is_alphanumeric(bytes.first())
+        && is_alphanumeric(bytes.last())
         && bytes.iter().all(|byte| byte.is_ascii_alphanumeric() || b".-".contains(byte))
 }
 
 fn features(
-    known: &[Feature],
+    supported_features: &[Feature],
     finalized: &[(&str, i16)],
     version: i16,
 ) -> (Vec<SupportedFeatureKey>, Vec<FinalizedFeatureKey>) {
-    let is_told = |feature: &&Feature| version >= LEVEL_ZERO_SINCE || *feature.levels.start() > 0;
-    let supported = known.iter().filter(is_told).map(|feature| SupportedFeatureKey {
-        name: Str::from(feature.name),
-        min_version: *feature.levels.start(),
-        max_version: *feature.levels.end(),
-        ..Default::default()
-    });
+    let is_listed = |feature: &&Feature| version >= LEVEL_ZERO_SINCE || *feature.levels.start() > 0;
+    let supported =
+        supported_features.iter().filter(is_listed).map(|feature| SupportedFeatureKey {
+            name: Str::from(feature.name),
+            min_version: *feature.levels.start(),
+            max_version: *feature.levels.end(),
+            ..Default::default()
+        });
     let finalized = finalized.iter().map(|(name, level)| FinalizedFeatureKey {
         name: Str::from(*name),
         max_version_level: *level,
@@ -114,7 +116,7 @@ mod tests {
     use super::{Feature, features, is_software_name, public_keys};
 
     #[test]
-    fn names_of_software_are_checked_as_kafka_checks_them() {
+    fn software_names_are_validated_as_in_kafka() {
         for good in ["apache-kafka-java", "4.4.0", "a", "v1.2-rc.3", "a--b"] {
             assert!(is_software_name(good), "{good}");
         }
@@ -124,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn a_feature_with_level_zero_is_told_from_version_4_on() {
+    fn feature_with_level_zero_is_listed_from_version_4() {
         let known =
             [Feature { name: "zero", levels: 0..=2 }, Feature { name: "one", levels: 1..=3 }];
         let names = |version| -> Vec<String> {
@@ -136,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn private_keys_are_not_advertised_and_keys_ascend() {
+    fn advertised_keys_are_sorted_and_exclude_private_apis() {
         let keys = public_keys(true);
         assert!(keys.iter().all(|key| key.api_key < 10_000));
         assert!(keys.is_sorted_by(|a, b| a.api_key < b.api_key));

@@ -5,12 +5,12 @@ use engine::BrokerId;
 use wire::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
 
 use super::super::context::RequestContext;
-use crate::controller::Ask;
+use crate::controller::ControllerRequest;
 
 pub(crate) async fn handle(
-    call: RequestContext,
+    ctx: RequestContext,
     request: BrokerHeartbeatRequest,
 ) -> BrokerHeartbeatResponse {
-    call.context.heartbeats_of.set(Some(BrokerId(request.broker_id)));
-    request.answer(call.controller()).await
+    ctx.context.heartbeat_broker.set(Some(BrokerId(request.broker_id)));
+    request.handle(ctx.controller()).await
 }

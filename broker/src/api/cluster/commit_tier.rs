@@ -4,8 +4,8 @@
 use wire::{CommitTierRequest, CommitTierResponse};
 
 use super::super::context::RequestContext;
-use crate::controller::Ask;
+use crate::controller::ControllerRequest;
 
-pub(crate) async fn handle(call: RequestContext, request: CommitTierRequest) -> CommitTierResponse {
-    request.answer(call.controller()).await
+pub(crate) async fn handle(ctx: RequestContext, request: CommitTierRequest) -> CommitTierResponse {
+    request.handle(ctx.controller()).await
 }

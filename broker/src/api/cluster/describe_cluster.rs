@@ -6,7 +6,7 @@ use wire::describe_cluster::response::DescribeClusterBroker;
 use wire::{DescribeClusterRequest, DescribeClusterResponse, ErrorCode, Str};
 
 use super::super::context::RequestContext;
-use super::super::{number, text};
+use super::super::{error_message, error_number};
 use crate::metadata::State;
 
 /// Kafka's codes of endpoint types.
@@ -14,40 +14,40 @@ const BROKERS: i8 = 1;
 const CONTROLLERS: i8 = 2;
 
 pub(crate) async fn handle(
-    call: RequestContext,
+    ctx: RequestContext,
     request: DescribeClusterRequest,
 ) -> DescribeClusterResponse {
-    let refused = |code, message: &str| DescribeClusterResponse {
-        error_code: number(code),
-        error_message: text(&message),
+    let error_response = |code, message: &str| DescribeClusterResponse {
+        error_code: error_number(code),
+        error_message: error_message(&message),
         ..Default::default()
     };
     let (nodes, controller) = match request.endpoint_type {
         BROKERS => {
-            (brokers(&call, request.include_fenced_brokers), call.node().advertised_controller())
+            (brokers(&ctx, request.include_fenced_brokers), ctx.node().advertised_controller())
         }
-        CONTROLLERS if !is_controller_listener(&call) => {
+        CONTROLLERS if !is_controller_listener(&ctx) => {
             let message = "this is not a controller listener; hint: use --bootstrap-server \
                            (bootstrap.servers), or a listener in controller.listener.names";
-            return refused(ErrorCode::MismatchedEndpointType, message);
+            return error_response(ErrorCode::MismatchedEndpointType, message);
         }
-        CONTROLLERS if !call.allows_on_cluster(Operation::Describe) => {
+        CONTROLLERS if !ctx.allows_on_cluster(Operation::Describe) => {
             let message = "listing controllers needs Describe on the cluster";
-            return refused(ErrorCode::ClusterAuthorizationFailed, message);
+            return error_response(ErrorCode::ClusterAuthorizationFailed, message);
         }
-        CONTROLLERS => controllers(&call).await,
+        CONTROLLERS => controllers(&ctx).await,
         other => {
             let message = format!("unsupported endpoint type {other}");
-            return refused(ErrorCode::UnsupportedEndpointType, &message);
+            return error_response(ErrorCode::UnsupportedEndpointType, &message);
         }
     };
     DescribeClusterResponse {
         error_message: None,
         endpoint_type: request.endpoint_type,
-        cluster_id: Str::from(&*call.node().cluster_id),
+        cluster_id: Str::from(&*ctx.node().cluster_id),
         controller_id: controller.0,
         brokers: nodes,
-        cluster_authorized_operations: call.authorized_operations(
+        cluster_authorized_operations: ctx.authorized_operations(
             request.include_cluster_authorized_operations,
             ResourceType::Cluster,
             CLUSTER_NAME,
@@ -56,15 +56,15 @@ pub(crate) async fn handle(
     }
 }
 
-fn brokers(call: &RequestContext, include_fenced: bool) -> Vec<DescribeClusterBroker> {
-    let state = call.state();
+fn brokers(ctx: &RequestContext, include_fenced: bool) -> Vec<DescribeClusterBroker> {
+    let state = ctx.state();
     let brokers = state
         .image
         .brokers()
         .filter(|(_, broker)| include_fenced || !broker.fenced)
         .filter(|(_, broker)| !broker.is_controller_only);
     let brokers = brokers.filter_map(|(id, broker)| {
-        let (host, port) = call.address_of(broker)?;
+        let (host, port) = ctx.address_of(broker)?;
         Some(DescribeClusterBroker {
             broker_id: id.0,
             host,
@@ -78,22 +78,22 @@ fn brokers(call: &RequestContext, include_fenced: bool) -> Vec<DescribeClusterBr
 }
 
 /// Whether the listener is named as a controller listener, or is this node's address as a voter.
-fn is_controller_listener(call: &RequestContext) -> bool {
-    let (state, name) = (call.state(), &*call.context.listener);
-    let own = &state.settings.broker;
-    let voter = own.controller_quorum_voters.iter().find(|it| it.id == own.node_id);
-    let mut listeners = own.listeners.iter().chain(own.advertised());
-    own.is_controllers(name)
-        || own.is_controller_only()
+fn is_controller_listener(ctx: &RequestContext) -> bool {
+    let (state, name) = (ctx.state(), &*ctx.context.listener);
+    let config = &state.settings.broker;
+    let voter = config.controller_quorum_voters.iter().find(|it| it.id == config.node_id);
+    let mut listeners = config.listeners.iter().chain(config.advertised());
+    config.is_controller_listener(name)
+        || config.is_controller_only()
         || voter.is_some_and(|voter| listeners.any(|it| it.name == name && it.port == voter.port))
 }
 
 /// The voters, and the one that should get requests for the active controller.
-async fn controllers(call: &RequestContext) -> (Vec<DescribeClusterBroker>, BrokerId) {
-    let voters = call.controller().quorum.progress().await.map(|it| it.voters).unwrap_or_default();
-    let state = call.state();
+async fn controllers(ctx: &RequestContext) -> (Vec<DescribeClusterBroker>, BrokerId) {
+    let voters = ctx.controller().quorum.progress().await.map(|it| it.voters).unwrap_or_default();
+    let state = ctx.state();
     let nodes = voters.iter().filter_map(|voter| {
-        let (host, port) = controller_address(call, &state, voter.id)?;
+        let (host, port) = controller_address(ctx, &state, voter.id)?;
         Some(DescribeClusterBroker {
             broker_id: voter.id.0,
             host: host.into(),
@@ -103,7 +103,7 @@ async fn controllers(call: &RequestContext) -> (Vec<DescribeClusterBroker>, Brok
     });
     let nodes: Vec<_> = nodes.collect();
     // Every node forwards requests, so any will do if the active controller is not listed.
-    let preferred = [call.node().leadership().leader, Some(call.node().id)];
+    let preferred = [ctx.node().leadership().leader, Some(ctx.node().id)];
     let listed = || nodes.iter().map(|it| BrokerId(it.broker_id));
     let active = preferred.into_iter().flatten().find(|id| listed().any(|it| it == *id));
     let active = active.or(listed().next()).unwrap_or(BrokerId(-1));
@@ -111,16 +111,16 @@ async fn controllers(call: &RequestContext) -> (Vec<DescribeClusterBroker>, Brok
 }
 
 /// Files written for Kafka often leave the controller listener out of `advertised.listeners`.
-fn controller_address(call: &RequestContext, state: &State, id: BrokerId) -> Option<(String, u16)> {
-    let (own, name) = (&state.settings.broker, &*call.context.listener);
+fn controller_address(ctx: &RequestContext, state: &State, id: BrokerId) -> Option<(String, u16)> {
+    let (config, name) = (&state.settings.broker, &*ctx.context.listener);
     let registered = state.image.broker(id).map_or(&[][..], |it| &it.listeners[..]);
     if let Some(listener) = registered.iter().find(|it| it.name == name) {
         return Some((listener.host.clone(), listener.port));
     }
-    if let Some(voter) = own.controller_quorum_voters.iter().find(|it| it.id == id.0) {
+    if let Some(voter) = config.controller_quorum_voters.iter().find(|it| it.id == id.0) {
         return Some((voter.host.clone(), voter.port));
     }
-    let bound = own.listeners.iter().find(|it| it.name == name && id == call.node().id)?;
+    let bound = config.listeners.iter().find(|it| it.name == name && id == ctx.node().id)?;
     let is_wildcard = matches!(&*bound.host, "" | "0.0.0.0" | "::");
     Some((if is_wildcard { &registered.first()?.host } else { &bound.host }.clone(), bound.port))
 }

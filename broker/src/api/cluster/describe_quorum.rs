@@ -11,7 +11,7 @@ use wire::describe_quorum::response::{Listener, Node, PartitionData, ReplicaStat
 use wire::{DescribeQuorumRequest, DescribeQuorumResponse, ErrorCode, Str, Uuid};
 
 use super::super::context::RequestContext;
-use super::super::{number, text};
+use super::super::{error_message, error_number};
 use crate::metadata::State;
 use crate::quorum::{Progress, VoterProgress};
 
@@ -22,39 +22,40 @@ const METADATA_PARTITION: i32 = 0;
 const NODES_SINCE: i16 = 2;
 
 pub(crate) async fn handle(
-    call: RequestContext,
+    ctx: RequestContext,
     request: DescribeQuorumRequest,
 ) -> DescribeQuorumResponse {
-    let refused = |why: &dyn std::fmt::Display| DescribeQuorumResponse {
-        error_code: number(ErrorCode::NotLeaderOrFollower),
-        error_message: text(&why),
+    let error_response = |reason: &dyn std::fmt::Display| DescribeQuorumResponse {
+        error_code: error_number(ErrorCode::NotLeaderOrFollower),
+        error_message: error_message(&reason),
         ..Default::default()
     };
     // One that is cut off may be told of itself only that it leads.
-    let nothing = |_: &Controller<'_>| Decision { records: Vec::new(), reply: () };
-    if let Err(error) = call.controller().control.decide(nothing).await {
-        return refused(&error);
+    let no_op = |_: &Controller<'_>| Decision { records: Vec::new(), reply: () };
+    if let Err(error) = ctx.controller().control.decide(no_op).await {
+        return error_response(&error);
     }
-    let Some(progress) = call.controller().quorum.progress().await else {
-        return refused(&"the broker is stopping");
+    let Some(progress) = ctx.controller().quorum.progress().await else {
+        return error_response(&"the broker is stopping");
     };
-    let now_ms = call.node().now().wall_ms;
-    let tells_nodes = call.version >= NODES_SINCE;
+    let now_ms = ctx.node().now().wall_ms;
+    let include_nodes = ctx.version >= NODES_SINCE;
     let topics = request.topics.into_iter().map(|topic| {
-        let is_it = |index| *topic.topic_name == *METADATA_TOPIC && index == METADATA_PARTITION;
+        let is_metadata_partition =
+            |index| *topic.topic_name == *METADATA_TOPIC && index == METADATA_PARTITION;
         let partitions = topic.partitions.iter().map(|partition| match partition.partition_index {
-            index if is_it(index) => {
-                let observers = observers(&call, &progress, tells_nodes);
-                PartitionData { observers, ..describe(&progress, now_ms, tells_nodes) }
+            index if is_metadata_partition(index) => {
+                let observers = observers(&ctx, &progress, include_nodes);
+                PartitionData { observers, ..describe(&progress, now_ms, include_nodes) }
             }
-            index => unknown(index),
+            index => unknown_partition(index),
         });
         let partitions = partitions.collect();
         TopicData { topic_name: topic.topic_name, partitions, ..Default::default() }
     });
     let topics = topics.collect();
-    let state = call.state();
-    let nodes = progress.voters.iter().filter(|_| tells_nodes).map(|one| node(&state, one.id));
+    let state = ctx.state();
+    let nodes = progress.voters.iter().filter(|_| include_nodes).map(|it| node(&state, it.id));
     DescribeQuorumResponse {
         error_message: None,
         topics,
@@ -63,18 +64,19 @@ pub(crate) async fn handle(
     }
 }
 
-fn describe(progress: &Progress, now_ms: i64, tells_disks: bool) -> PartitionData {
+fn describe(progress: &Progress, now_ms: i64, include_directories: bool) -> PartitionData {
     let ends = progress.voters.iter().filter_map(|voter| voter.log_end);
     let end = ends.max();
     let voter = |voter: &VoterProgress| {
-        let heard = voter.answered.and_then(|ago| i64::try_from(ago.as_millis()).ok());
-        let heard_ms = heard.map_or(-1, |ago| now_ms - ago);
+        let ack_age_ms =
+            voter.since_last_ack.and_then(|elapsed| i64::try_from(elapsed.as_millis()).ok());
+        let last_ack_ms = ack_age_ms.map_or(-1, |elapsed| now_ms - elapsed);
         ReplicaState {
             replica_id: voter.id.0,
-            replica_directory_id: if tells_disks { voter.directory } else { Uuid::ZERO },
+            replica_directory_id: if include_directories { voter.directory } else { Uuid::ZERO },
             log_end_offset: voter.log_end.map_or(-1, offset),
-            last_fetch_timestamp: heard_ms,
-            last_caught_up_timestamp: if voter.log_end == end { heard_ms } else { -1 },
+            last_fetch_timestamp: last_ack_ms,
+            last_caught_up_timestamp: if voter.log_end == end { last_ack_ms } else { -1 },
             ..Default::default()
         }
     };
@@ -90,32 +92,36 @@ fn describe(progress: &Progress, now_ms: i64, tells_disks: bool) -> PartitionDat
 }
 
 /// The nodes without a vote; only the leader knows them.
-fn observers(call: &RequestContext, progress: &Progress, tells_disks: bool) -> Vec<ReplicaState> {
-    if progress.leader != Some(call.node().id) {
+fn observers(
+    ctx: &RequestContext,
+    progress: &Progress,
+    include_directories: bool,
+) -> Vec<ReplicaState> {
+    if progress.leader != Some(ctx.node().id) {
         return Vec::new();
     }
-    let state = call.state();
-    let known_by = call.controller().broker_offsets();
-    let votes = |id| progress.voters.iter().any(|voter| voter.id == id);
-    let others = state.image.brokers().filter(|(id, node)| !node.fenced && !votes(*id));
+    let state = ctx.state();
+    let broker_versions = ctx.controller().broker_offsets();
+    let is_voter = |id| progress.voters.iter().any(|voter| voter.id == id);
+    let non_voters = state.image.brokers().filter(|(id, node)| !node.fenced && !is_voter(*id));
     let observer = |(id, broker): (BrokerId, &Arc<Broker>)| {
-        let lacks = known_by.get(&id).map(|version| state.version.saturating_sub(*version));
+        let lag = broker_versions.get(&id).map(|version| state.version.saturating_sub(*version));
         ReplicaState {
             replica_id: id.0,
-            replica_directory_id: if tells_disks { broker.directory } else { Uuid::ZERO },
-            log_end_offset: lacks.map_or(-1, |lacks| log_end(progress.high_watermark, lacks)),
+            replica_directory_id: if include_directories { broker.directory } else { Uuid::ZERO },
+            log_end_offset: lag.map_or(-1, |lag| log_end(progress.high_watermark, lag)),
             ..Default::default()
         }
     };
-    others.map(observer).collect()
+    non_voters.map(observer).collect()
 }
 
-fn unknown(partition_index: i32) -> PartitionData {
+fn unknown_partition(partition_index: i32) -> PartitionData {
     let code = ErrorCode::UnknownTopicOrPartition;
     PartitionData {
         partition_index,
-        error_code: number(code),
-        error_message: text(&code.text()),
+        error_code: error_number(code),
+        error_message: error_message(&code.text()),
         ..Default::default()
     }
 }
@@ -123,10 +129,10 @@ fn unknown(partition_index: i32) -> PartitionData {
 /// Where a voter is reached, once it has registered.
 fn node(state: &State, id: BrokerId) -> Node {
     let broker = state.image.broker(id);
-    let listeners = broker.iter().flat_map(|broker| &broker.listeners).map(|one| Listener {
-        name: Str::from(one.name.as_str()),
-        host: Str::from(one.host.as_str()),
-        port: one.port,
+    let listeners = broker.iter().flat_map(|broker| &broker.listeners).map(|it| Listener {
+        name: Str::from(it.name.as_str()),
+        host: Str::from(it.host.as_str()),
+        port: it.port,
         ..Default::default()
     });
     Node { node_id: id.0, listeners: listeners.collect(), ..Default::default() }
@@ -134,8 +140,8 @@ fn node(state: &State, id: BrokerId) -> Node {
 
 /// Where the log of a node ends that lacks so many decisions. When a lost quorum goes on from one disk, versions leap:
 /// who has yet to hear of that lacks more than there are positions.
-fn log_end(high_watermark: u64, lacks: u64) -> i64 {
-    offset(high_watermark.saturating_sub(lacks))
+fn log_end(high_watermark: u64, lag: u64) -> i64 {
+    offset(high_watermark.saturating_sub(lag))
 }
 
 fn offset(position: u64) -> i64 {
@@ -147,7 +153,7 @@ mod tests {
     use super::log_end;
 
     #[test]
-    fn a_node_that_knows_the_past_only_has_nothing_of_the_log() {
+    fn log_end_is_zero_if_lag_exceeds_high_watermark() {
         assert_eq!((log_end(70, 0), log_end(70, 3)), (70, 67));
         assert_eq!(log_end(70, 1 << 40), 0);
     }

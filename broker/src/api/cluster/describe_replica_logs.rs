@@ -7,8 +7,8 @@ use super::super::context::RequestContext;
 use crate::controller::LocalLogs;
 
 pub(crate) async fn handle(
-    call: RequestContext,
+    ctx: RequestContext,
     request: DescribeReplicaLogsRequest,
 ) -> DescribeReplicaLogsResponse {
-    call.replicas().router.describe_logs(&request).await
+    ctx.replicas().router.describe_logs(&request).await
 }

@@ -12,13 +12,13 @@ use wire::describe_topic_partitions::response::{
 use wire::{DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse, ErrorCode, Str};
 
 use super::super::context::RequestContext;
-use super::super::number;
+use super::super::error_number;
 
 pub(crate) async fn handle(
-    call: RequestContext,
+    ctx: RequestContext,
     request: DescribeTopicPartitionsRequest,
 ) -> DescribeTopicPartitionsResponse {
-    let state = call.state();
+    let state = ctx.state();
     let mut response = DescribeTopicPartitionsResponse { next_cursor: None, ..Default::default() };
     let mut names: BTreeSet<&str> = request.topics.iter().map(|topic| &*topic.name).collect();
     let (first_name, first_index) =
@@ -27,7 +27,7 @@ pub(crate) async fn handle(
         || (request.cursor.is_some() && !names.is_empty() && !names.contains(first_name))
     {
         response.topics =
-            names.iter().map(|name| topic_result(&call, name, ErrorCode::InvalidRequest)).collect();
+            names.iter().map(|name| topic_result(&ctx, name, ErrorCode::InvalidRequest)).collect();
         return response;
     }
     if names.is_empty() {
@@ -36,23 +36,23 @@ pub(crate) async fn handle(
                 .image
                 .topics()
                 .map(|topic| &*topic.name)
-                .filter(|name| call.would_allow(Operation::Describe, ResourceType::Topic, name)),
+                .filter(|name| ctx.would_allow(Operation::Describe, ResourceType::Topic, name)),
         );
     }
-    let reachable = state.image.live_brokers().filter(|(_, it)| call.address_of(it).is_some());
+    let reachable = state.image.live_brokers().filter(|(_, it)| ctx.address_of(it).is_some());
     let reachable: BTreeSet<BrokerId> = reachable.map(|(id, _)| id).collect();
-    let mut left = request
+    let mut remaining = request
         .response_partition_limit
         .clamp(1, state.settings.broker.max_request_partition_size_limit);
     for name in names.split_off(first_name) {
-        if !call.allows(Operation::Describe, ResourceType::Topic, name) {
-            response.topics.push(topic_result(&call, name, ErrorCode::TopicAuthorizationFailed));
+        if !ctx.allows(Operation::Describe, ResourceType::Topic, name) {
+            response.topics.push(topic_result(&ctx, name, ErrorCode::TopicAuthorizationFailed));
             continue;
         }
         let Some(topic) = state.image.topic(name) else {
             let code = check_topic_name(name)
                 .map_or(ErrorCode::InvalidTopic, |()| ErrorCode::UnknownTopicOrPartition);
-            response.topics.push(topic_result(&call, name, code));
+            response.topics.push(topic_result(&ctx, name, code));
             continue;
         };
         let (first, mut partitions) =
@@ -60,7 +60,7 @@ pub(crate) async fn handle(
         for (partition_index, partition) in
             (0..).zip(&topic.partitions).skip_while(|(index, _)| *index < first)
         {
-            if left == 0 {
+            if remaining == 0 {
                 response.next_cursor = Some(Cursor {
                     topic_name: Str::from(name),
                     partition_index,
@@ -68,14 +68,14 @@ pub(crate) async fn handle(
                 });
                 break;
             }
-            left -= 1;
+            remaining -= 1;
             partitions.push(describe(partition_index, partition, &reachable));
         }
         if !partitions.is_empty() || response.next_cursor.is_none() {
             response.topics.push(TopicResult {
                 topic_id: topic.id,
                 partitions,
-                ..topic_result(&call, name, ErrorCode::None)
+                ..topic_result(&ctx, name, ErrorCode::None)
             });
         }
         if response.next_cursor.is_some() {
@@ -85,12 +85,12 @@ pub(crate) async fn handle(
     response
 }
 
-fn topic_result(call: &RequestContext, name: &str, code: ErrorCode) -> TopicResult {
+fn topic_result(ctx: &RequestContext, name: &str, code: ErrorCode) -> TopicResult {
     TopicResult {
-        error_code: number(code),
+        error_code: error_number(code),
         name: Some(Str::from(name)),
         is_internal: is_internal(name),
-        topic_authorized_operations: call.authorized_operations(
+        topic_authorized_operations: ctx.authorized_operations(
             code != ErrorCode::TopicAuthorizationFailed,
             ResourceType::Topic,
             name,

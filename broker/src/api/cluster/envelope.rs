@@ -9,26 +9,26 @@ use super::super::{forward, start};
 use crate::net::Reply;
 use crate::security::Identity;
 
-pub(crate) async fn handle(call: RequestContext, request: EnvelopeRequest) -> EnvelopeResponse {
-    if !call.node().leadership().is_me {
-        return forward::refused(ErrorCode::NotController);
+pub(crate) async fn handle(ctx: RequestContext, request: EnvelopeRequest) -> EnvelopeResponse {
+    if !ctx.node().leadership().is_active {
+        return forward::error_response(ErrorCode::NotController);
     }
     let identity = match request.request_principal.as_ref().map(Identity::decode) {
         Some(Some(identity)) => identity,
-        Some(None) => return forward::refused(ErrorCode::PrincipalDeserializationFailure),
+        Some(None) => return forward::error_response(ErrorCode::PrincipalDeserializationFailure),
         // Brokers from before authorization existed send none.
-        None => call.context.session.identity(),
+        None => ctx.context.session.identity(),
     };
-    let context = call.context.on_behalf_of(identity, &request.client_host_address);
+    let context = ctx.context.on_behalf_of(identity, &request.client_host_address);
     match start(&context, BytesMut::from(&*request.request_data)).await {
-        Reply::Send(pieces) => EnvelopeResponse {
-            response_data: Some(forward::unframed(pieces)),
+        Reply::Send(chunks) => EnvelopeResponse {
+            response_data: Some(forward::unframed(chunks)),
             ..Default::default()
         },
         // As in Kafka: whoever has passed it on looks for the next controller.
-        Reply::NotController => forward::refused(ErrorCode::NotController),
-        Reply::SendFiles(..) | Reply::Silent | Reply::Close(_) | Reply::Reset(_) => {
-            forward::refused(ErrorCode::InvalidRequest)
+        Reply::NotController => forward::error_response(ErrorCode::NotController),
+        Reply::SendFiles(..) | Reply::NoResponse | Reply::Close(_) | Reply::Reset(_) => {
+            forward::error_response(ErrorCode::InvalidRequest)
         }
     }
 }

@@ -9,7 +9,7 @@ use wire::fetch_metadata::response::MetadataEntry;
 use wire::{ErrorCode, FetchMetadataRequest, FetchMetadataResponse};
 
 use super::super::context::RequestContext;
-use super::super::number;
+use super::super::error_number;
 use crate::net::until_true;
 use crate::node::Node;
 
@@ -17,27 +17,27 @@ use crate::node::Node;
 const WAIT_MS_MAX: i32 = 5_000;
 
 pub(crate) async fn handle(
-    call: RequestContext,
+    ctx: RequestContext,
     request: FetchMetadataRequest,
 ) -> FetchMetadataResponse {
-    let node = Arc::clone(call.node());
+    let node = Arc::clone(ctx.node());
     if *request.cluster_id != *node.cluster_id {
         return FetchMetadataResponse {
-            error_code: number(ErrorCode::InconsistentClusterId),
+            error_code: error_number(ErrorCode::InconsistentClusterId),
             ..Default::default()
         };
     }
-    let known = u64::try_from(request.version).unwrap_or(0);
-    newer_than(&node, known, request.max_wait_ms).await;
+    let known_version = u64::try_from(request.version).unwrap_or(0);
+    wait_for_newer_version(&node, known_version, request.max_wait_ms).await;
     let state = node.state();
     let offset = |version: u64| i64::try_from(version).unwrap_or(i64::MAX);
-    let answer = FetchMetadataResponse {
+    let response = FetchMetadataResponse {
         leader_id: node.leadership().leader.map_or(-1, |leader| leader.0),
         committed_version: offset(state.version),
         ..Default::default()
     };
-    if state.version <= known {
-        return answer;
+    if state.version <= known_version {
+        return response;
     }
     let bytes_max = usize::try_from(request.max_bytes).unwrap_or(0);
     let entry = |(version, records)| MetadataEntry {
@@ -46,26 +46,30 @@ pub(crate) async fn handle(
         ..Default::default()
     };
     // Version 0 is nobody's: whoever begins takes the whole.
-    match node.recent.behind(known, bytes_max).filter(|_| known > 0) {
+    match node.recent.entries_after(known_version, bytes_max).filter(|_| known_version > 0) {
         Some(entries) => {
-            FetchMetadataResponse { entries: entries.into_iter().map(entry).collect(), ..answer }
+            FetchMetadataResponse { entries: entries.into_iter().map(entry).collect(), ..response }
         }
         None => FetchMetadataResponse {
             snapshot_version: offset(state.version),
             snapshot: Some(state.to_snapshot()),
-            ..answer
+            ..response
         },
     }
 }
 
 /// Waits until the state is newer than the version `known`, for `max_wait_ms` at most.
-pub(in crate::api) async fn newer_than(node: &Node, known: u64, max_wait_ms: i32) {
+pub(in crate::api) async fn wait_for_newer_version(
+    node: &Node,
+    known_version: u64,
+    max_wait_ms: i32,
+) {
     let clock = &node.world.clock;
     let wait_ms = max_wait_ms.clamp(0, WAIT_MS_MAX).unsigned_abs();
     let deadline = clock.tick() + Duration::from_millis(u64::from(wait_ms));
     let mut states = node.states();
     let mut stopping = node.lifecycle.stopping();
-    while states.borrow_and_update().version <= known {
+    while states.borrow_and_update().version <= known_version {
         tokio::select! {
             biased;
             changed = states.changed() => if changed.is_err() { return },

@@ -14,7 +14,7 @@ use wire::metadata::response::{
 use wire::{ErrorCode, MetadataRequest, MetadataResponse, Str, Uuid};
 
 use super::super::context::RequestContext;
-use super::super::number;
+use super::super::error_number;
 use super::super::topics::auto_create;
 use crate::metadata::State;
 
@@ -25,7 +25,7 @@ const LISTENER_NOT_FOUND_SINCE: i16 = 6;
 
 /// Which topics a request is about.
 #[derive(Debug, PartialEq)]
-enum Wanted {
+enum RequestedTopics {
     All,
     Names(BTreeSet<Str>),
     Ids(BTreeSet<Uuid>),
@@ -33,8 +33,8 @@ enum Wanted {
     Invalid(Vec<MetadataRequestTopic>),
 }
 
-impl Wanted {
-    fn read(topics: Option<Vec<MetadataRequestTopic>>, version: i16) -> Self {
+impl RequestedTopics {
+    fn parse(topics: Option<Vec<MetadataRequestTopic>>, version: i16) -> Self {
         let Some(topics) = topics else { return Self::All };
         if topics.is_empty() && version == 0 {
             return Self::All;
@@ -54,7 +54,7 @@ impl Wanted {
 }
 
 /// What a client is told of partitions.
-struct Told<'s> {
+struct ClientView<'s> {
     call: &'s RequestContext,
     state: &'s State,
     /// The brokers that it can reach.
@@ -62,37 +62,38 @@ struct Told<'s> {
     version: i16,
 }
 
-pub(crate) async fn handle(call: RequestContext, request: MetadataRequest) -> MetadataResponse {
-    let wanted = Wanted::read(request.topics, call.version);
-    let failed = match &wanted {
-        Wanted::Names(names) if request.allow_auto_topic_creation => {
-            create_missing(&call, names).await
+pub(crate) async fn handle(ctx: RequestContext, request: MetadataRequest) -> MetadataResponse {
+    let requested = RequestedTopics::parse(request.topics, ctx.version);
+    let failed = match &requested {
+        RequestedTopics::Names(names) if request.allow_auto_topic_creation => {
+            create_missing(&ctx, names).await
         }
-        Wanted::Invalid(topics) => return refuse(topics),
+        RequestedTopics::Invalid(topics) => return invalid_request_response(topics),
         _ => BTreeMap::new(),
     };
-    let state = call.state();
-    let brokers = live_brokers(&call, &state);
+    let state = ctx.state();
+    let brokers = live_brokers(&ctx, &state);
     let ids = brokers.iter().map(|broker| BrokerId(broker.node_id));
-    let told = Told { call: &call, state: &state, brokers: ids.collect(), version: call.version };
-    let topics = match wanted {
-        Wanted::All => state
+    let view =
+        ClientView { call: &ctx, state: &state, brokers: ids.collect(), version: ctx.version };
+    let topics = match requested {
+        RequestedTopics::All => state
             .image
             .topics()
-            .filter(|topic| call.would_allow(Operation::Describe, ResourceType::Topic, &topic.name))
-            .map(|topic| describe(&told, topic))
+            .filter(|topic| ctx.would_allow(Operation::Describe, ResourceType::Topic, &topic.name))
+            .map(|topic| describe(&view, topic))
             .collect(),
-        Wanted::Ids(ids) => ids.into_iter().map(|id| by_id(&told, id)).collect(),
-        Wanted::Names(names) => {
-            names.into_iter().map(|name| by_name(&told, name, &failed)).collect()
+        RequestedTopics::Ids(ids) => ids.into_iter().map(|id| by_id(&view, id)).collect(),
+        RequestedTopics::Names(names) => {
+            names.into_iter().map(|name| by_name(&view, name, &failed)).collect()
         }
-        Wanted::Invalid(_) => Vec::new(),
+        RequestedTopics::Invalid(_) => Vec::new(),
     };
     let authorized = |mut topic: MetadataResponseTopic| {
         // Only of what exists.
         if topic.error_code == 0 {
             let name = topic.name.as_deref().unwrap_or_default();
-            topic.topic_authorized_operations = call.authorized_operations(
+            topic.topic_authorized_operations = ctx.authorized_operations(
                 request.include_topic_authorized_operations,
                 ResourceType::Topic,
                 name,
@@ -102,10 +103,10 @@ pub(crate) async fn handle(call: RequestContext, request: MetadataRequest) -> Me
     };
     MetadataResponse {
         brokers,
-        cluster_id: Some(Str::from(&*call.node().cluster_id)),
-        controller_id: call.node().advertised_controller().0,
+        cluster_id: Some(Str::from(&*ctx.node().cluster_id)),
+        controller_id: ctx.node().advertised_controller().0,
         topics: topics.into_iter().map(authorized).collect(),
-        cluster_authorized_operations: call.authorized_operations(
+        cluster_authorized_operations: ctx.authorized_operations(
             request.include_cluster_authorized_operations,
             ResourceType::Cluster,
             CLUSTER_NAME,
@@ -114,9 +115,9 @@ pub(crate) async fn handle(call: RequestContext, request: MetadataRequest) -> Me
     }
 }
 
-fn live_brokers(call: &RequestContext, state: &State) -> Vec<MetadataResponseBroker> {
+fn live_brokers(ctx: &RequestContext, state: &State) -> Vec<MetadataResponseBroker> {
     let brokers = state.image.live_brokers().filter_map(|(id, broker)| {
-        let (host, port) = call.address_of(broker)?;
+        let (host, port) = ctx.address_of(broker)?;
         Some(MetadataResponseBroker {
             node_id: id.0,
             host,
@@ -130,37 +131,37 @@ fn live_brokers(call: &RequestContext, state: &State) -> Vec<MetadataResponseBro
 
 /// Creates the topics that are not there, if the broker allows it. Returns what to say of those that could not be.
 async fn create_missing(
-    call: &RequestContext,
+    ctx: &RequestContext,
     names: &BTreeSet<Str>,
 ) -> BTreeMap<String, ErrorCode> {
-    let state = call.state();
+    let state = ctx.state();
     let missing: Vec<String> = names
         .iter()
         .filter(|name| state.image.topic(name).is_none() && check_topic_name(name).is_ok())
-        .filter(|name| call.would_allow(Operation::Describe, ResourceType::Topic, name))
+        .filter(|name| ctx.would_allow(Operation::Describe, ResourceType::Topic, name))
         .map(ToString::to_string)
         .collect();
     if missing.is_empty() || !state.settings.broker.auto_create_topics_enable {
         return BTreeMap::new();
     }
     let (missing, denied): (Vec<_>, Vec<_>) =
-        missing.into_iter().partition(|name| call.may_create_topic(name));
+        missing.into_iter().partition(|name| ctx.may_create_topic(name));
     let denied = denied.into_iter().map(|name| (name, ErrorCode::TopicAuthorizationFailed));
     if missing.is_empty() {
         return denied.collect();
     }
-    call.audit_changes(|| missing.iter().map(|name| format!("auto-create {name}")).collect());
-    let failed = auto_create::create(call, missing).await.into_iter();
-    let told = failed.map(|(name, (code, why))| {
-        tracing::warn!(topic = name, code = code.name(), why, "cannot auto-create topic");
-        (name, not_created(code))
+    ctx.audit_changes(|| missing.iter().map(|name| format!("auto-create {name}")).collect());
+    let failed = auto_create::create(ctx, missing).await.into_iter();
+    let errors = failed.map(|(name, (code, reason))| {
+        tracing::warn!(topic = name, code = code.name(), why = reason, "cannot auto-create topic");
+        (name, creation_error_code(code))
     });
-    told.chain(denied).collect()
+    errors.chain(denied).collect()
 }
 
 /// What a client hears of a topic that could not be created. At any other code librdkafka refuses all records for it,
 /// though an election may be all that they have to wait for.
-fn not_created(code: ErrorCode) -> ErrorCode {
+fn creation_error_code(code: ErrorCode) -> ErrorCode {
     if code.is_retriable() {
         ErrorCode::LeaderNotAvailable
     } else {
@@ -169,13 +170,13 @@ fn not_created(code: ErrorCode) -> ErrorCode {
 }
 
 fn by_name(
-    told: &Told<'_>,
+    view: &ClientView<'_>,
     name: Str,
     failed: &BTreeMap<String, ErrorCode>,
 ) -> MetadataResponseTopic {
-    let is_allowed = told.call.allows(Operation::Describe, ResourceType::Topic, &name);
-    if is_allowed && let Some(topic) = told.state.image.topic(&name) {
-        return describe(told, topic);
+    let is_allowed = view.call.allows(Operation::Describe, ResourceType::Topic, &name);
+    if is_allowed && let Some(topic) = view.state.image.topic(&name) {
+        return describe(view, topic);
     }
     let code = match check_topic_name(&name) {
         _ if !is_allowed => ErrorCode::TopicAuthorizationFailed,
@@ -183,21 +184,21 @@ fn by_name(
         Ok(()) => failed.get(name.as_str()).copied().unwrap_or(ErrorCode::UnknownTopicOrPartition),
     };
     MetadataResponseTopic {
-        error_code: number(code),
+        error_code: error_number(code),
         is_internal: is_internal(&name),
         name: Some(name),
         ..Default::default()
     }
 }
 
-fn by_id(told: &Told<'_>, id: Uuid) -> MetadataResponseTopic {
-    match told.state.image.topic_by_id(id) {
-        Some(topic) if told.call.allows(Operation::Describe, ResourceType::Topic, &topic.name) => {
-            describe(told, topic)
+fn by_id(view: &ClientView<'_>, id: Uuid) -> MetadataResponseTopic {
+    match view.state.image.topic_by_id(id) {
+        Some(topic) if view.call.allows(Operation::Describe, ResourceType::Topic, &topic.name) => {
+            describe(view, topic)
         }
-        found => MetadataResponseTopic {
-            error_code: number(
-                found.map_or(ErrorCode::UnknownTopicId, |_| ErrorCode::TopicAuthorizationFailed),
+        topic => MetadataResponseTopic {
+            error_code: error_number(
+                topic.map_or(ErrorCode::UnknownTopicId, |_| ErrorCode::TopicAuthorizationFailed),
             ),
             name: None,
             topic_id: id,
@@ -206,9 +207,9 @@ fn by_id(told: &Told<'_>, id: Uuid) -> MetadataResponseTopic {
     }
 }
 
-fn refuse(topics: &[MetadataRequestTopic]) -> MetadataResponse {
+fn invalid_request_response(topics: &[MetadataRequestTopic]) -> MetadataResponse {
     let topics = topics.iter().map(|topic| MetadataResponseTopic {
-        error_code: number(ErrorCode::InvalidRequest),
+        error_code: error_number(ErrorCode::InvalidRequest),
         name: Some(topic.name.clone().unwrap_or_default()),
         topic_id: topic.topic_id,
         ..Default::default()
@@ -216,10 +217,10 @@ fn refuse(topics: &[MetadataRequestTopic]) -> MetadataResponse {
     MetadataResponse { topics: topics.collect(), cluster_id: None, ..Default::default() }
 }
 
-fn describe(told: &Told<'_>, topic: &Arc<Topic>) -> MetadataResponseTopic {
+fn describe(view: &ClientView<'_>, topic: &Arc<Topic>) -> MetadataResponseTopic {
     let partitions = (0..).zip(&topic.partitions);
     let partitions =
-        partitions.map(|(index, partition)| describe_partition(told, index, partition));
+        partitions.map(|(index, partition)| describe_partition(view, index, partition));
     MetadataResponseTopic {
         name: Some(Str::from(&*topic.name)),
         topic_id: topic.id,
@@ -230,22 +231,22 @@ fn describe(told: &Told<'_>, topic: &Arc<Topic>) -> MetadataResponseTopic {
 }
 
 fn describe_partition(
-    told: &Told<'_>,
+    view: &ClientView<'_>,
     partition_index: i32,
     partition: &Partition,
 ) -> MetadataResponsePartition {
-    let is_live = |id| told.state.image.broker(id).is_some_and(|broker| !broker.fenced);
-    let leader = partition.leader.filter(|id| told.brokers.contains(id));
+    let is_live = |id| view.state.image.broker(id).is_some_and(|broker| !broker.fenced);
+    let leader = partition.leader.filter(|id| view.brokers.contains(id));
     let code = match partition.leader {
         Some(_) if leader.is_some() => ErrorCode::None,
-        Some(id) if is_live(id) && told.version >= LISTENER_NOT_FOUND_SINCE => {
+        Some(id) if is_live(id) && view.version >= LISTENER_NOT_FOUND_SINCE => {
             ErrorCode::ListenerNotFound
         }
         Some(_) | None => ErrorCode::LeaderNotAvailable,
     };
-    let offline = partition.replicas.iter().filter(|id| !told.brokers.contains(id));
+    let offline = partition.replicas.iter().filter(|id| !view.brokers.contains(id));
     MetadataResponsePartition {
-        error_code: number(code),
+        error_code: error_number(code),
         partition_index,
         leader_id: leader.map_or(-1, |leader| leader.0),
         leader_epoch: partition.leader_epoch.0,
@@ -261,7 +262,7 @@ mod tests {
     use wire::metadata::request::MetadataRequestTopic;
     use wire::{ErrorCode, Str, Uuid};
 
-    use super::{Wanted, not_created};
+    use super::{RequestedTopics, creation_error_code};
 
     fn named(name: &'static str) -> MetadataRequestTopic {
         let name = Some(Str::from_static(name));
@@ -269,38 +270,47 @@ mod tests {
     }
 
     #[test]
-    fn a_topic_that_cannot_be_created_yet_is_waited_for() {
+    fn retriable_creation_failure_is_reported_as_leader_not_available() {
         for code in [ErrorCode::NotController, ErrorCode::KafkaStorageError] {
-            assert_eq!(not_created(code), ErrorCode::LeaderNotAvailable);
+            assert_eq!(creation_error_code(code), ErrorCode::LeaderNotAvailable);
         }
-        let fenced_brokers_are_missed = ErrorCode::InvalidReplicationFactor;
-        assert_eq!(not_created(fenced_brokers_are_missed), ErrorCode::UnknownTopicOrPartition);
+        let too_few_brokers = ErrorCode::InvalidReplicationFactor;
+        assert_eq!(creation_error_code(too_few_brokers), ErrorCode::UnknownTopicOrPartition);
     }
 
     #[test]
-    fn no_list_means_all_and_an_empty_list_none_but_in_version_0() {
-        assert_eq!(Wanted::read(Some(Vec::new()), 0), Wanted::All);
+    fn null_list_means_all_and_empty_list_means_none_except_in_version_0() {
+        assert_eq!(RequestedTopics::parse(Some(Vec::new()), 0), RequestedTopics::All);
         for version in 1..=13 {
-            assert_eq!(Wanted::read(None, version), Wanted::All);
-            assert_eq!(Wanted::read(Some(Vec::new()), version), Wanted::Names([].into()));
+            assert_eq!(RequestedTopics::parse(None, version), RequestedTopics::All);
+            assert_eq!(
+                RequestedTopics::parse(Some(Vec::new()), version),
+                RequestedTopics::Names([].into())
+            );
         }
     }
 
     #[test]
-    fn a_topic_is_named_once_however_often_it_is_asked_for() {
+    fn duplicate_topic_names_are_merged() {
         let names = [Str::from_static("a"), Str::from_static("b")];
-        let asked = Some(vec![named("b"), named("a"), named("b")]);
-        assert_eq!(Wanted::read(asked, 5), Wanted::Names(names.into()));
+        let requested = Some(vec![named("b"), named("a"), named("b")]);
+        assert_eq!(RequestedTopics::parse(requested, 5), RequestedTopics::Names(names.into()));
     }
 
     #[test]
-    fn ids_are_refused_before_version_12() {
+    fn topic_ids_are_rejected_before_version_12() {
         let id = Uuid([7; 16]);
         let by_id = MetadataRequestTopic { name: None, topic_id: id, ..Default::default() };
         for version in [10, 11] {
-            let asked = Some(vec![by_id.clone()]);
-            assert_eq!(Wanted::read(asked, version), Wanted::Invalid(vec![by_id.clone()]));
+            let requested = Some(vec![by_id.clone()]);
+            assert_eq!(
+                RequestedTopics::parse(requested, version),
+                RequestedTopics::Invalid(vec![by_id.clone()])
+            );
         }
-        assert_eq!(Wanted::read(Some(vec![by_id, named("a")]), 12), Wanted::Ids([id].into()));
+        assert_eq!(
+            RequestedTopics::parse(Some(vec![by_id, named("a")]), 12),
+            RequestedTopics::Ids([id].into())
+        );
     }
 }

@@ -5,8 +5,8 @@ use wire::{QuorumMessageRequest, QuorumMessageResponse};
 use super::super::context::RequestContext;
 
 pub(crate) async fn handle(
-    call: RequestContext,
+    ctx: RequestContext,
     request: QuorumMessageRequest,
 ) -> QuorumMessageResponse {
-    call.controller().quorum.deliver(request).await
+    ctx.controller().quorum.deliver(request).await
 }

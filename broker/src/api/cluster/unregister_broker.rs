@@ -5,32 +5,32 @@ use engine::metadata::UnregisterBrokerError;
 use wire::{ErrorCode, Str, UnregisterBrokerRequest, UnregisterBrokerResponse};
 
 use super::super::context::RequestContext;
-use super::super::number;
+use super::super::error_number;
 use crate::errors::KafkaCode;
 
 pub(crate) async fn handle(
-    call: RequestContext,
+    ctx: RequestContext,
     request: UnregisterBrokerRequest,
 ) -> UnregisterBrokerResponse {
     let id = BrokerId(request.broker_id);
-    let decided = call.controller().control.decide(move |controller| {
+    let decision = ctx.controller().control.decide(move |controller| {
         // The request names no epoch: whichever process has registered last is meant.
         let epoch = controller.image.broker(id).map_or(-1, |broker| broker.epoch);
         controller.unregister_broker(id, epoch)
     });
-    let refused = |code: ErrorCode, why: String| UnregisterBrokerResponse {
-        error_code: number(code),
-        error_message: Some(Str::from(why)),
+    let error_response = |code: ErrorCode, reason: String| UnregisterBrokerResponse {
+        error_code: error_number(code),
+        error_message: Some(Str::from(reason)),
         ..Default::default()
     };
-    match decided.await {
+    match decision.await {
         Ok(Ok(())) => UnregisterBrokerResponse { error_message: None, ..Default::default() },
         Ok(Err(UnregisterBrokerError::Unknown(unknown))) => {
-            refused(unknown.code(), format!("broker {id} is not registered"))
+            error_response(unknown.code(), format!("broker {id} is not registered"))
         }
         Ok(Err(error @ UnregisterBrokerError::Running { .. })) => {
-            refused(ErrorCode::InvalidRequest, error.to_string())
+            error_response(ErrorCode::InvalidRequest, error.to_string())
         }
-        Err(error) => refused(error.code(), error.to_string()),
+        Err(error) => error_response(error.code(), error.to_string()),
     }
 }

@@ -7,7 +7,7 @@ use wire::update_features::response::UpdatableFeatureResult;
 use wire::{ErrorCode, Str, UpdateFeaturesRequest, UpdateFeaturesResponse};
 
 use super::super::context::RequestContext;
-use super::super::{number, text};
+use super::super::{error_message, error_number};
 use crate::errors::KafkaCode;
 
 /// From here on it is said how a level may change; before, only whether it may go down.
@@ -16,34 +16,34 @@ const TYPES_SINCE: i16 = 1;
 const NO_RESULTS_SINCE: i16 = 2;
 
 pub(crate) async fn handle(
-    call: RequestContext,
+    ctx: RequestContext,
     request: UpdateFeaturesRequest,
 ) -> UpdateFeaturesResponse {
-    let refused = |code: ErrorCode, why: &dyn std::fmt::Display| UpdateFeaturesResponse {
-        error_code: number(code),
-        error_message: text(&why),
+    let error_response = |code: ErrorCode, reason: &dyn std::fmt::Display| UpdateFeaturesResponse {
+        error_code: error_number(code),
+        error_message: error_message(&reason),
         ..Default::default()
     };
     let mut updates = Vec::new();
-    for asked in &request.feature_updates {
-        let Some(update) = update_type(asked, call.version) else {
-            let why = format!("unknown upgrade type {}", asked.upgrade_type);
-            return refused(ErrorCode::InvalidUpdateVersion, &why);
+    for requested in &request.feature_updates {
+        let Some(update) = update_type(requested, ctx.version) else {
+            let reason = format!("unknown upgrade type {}", requested.upgrade_type);
+            return error_response(ErrorCode::InvalidUpdateVersion, &reason);
         };
-        let (name, level) = (asked.feature.to_string(), asked.max_version_level);
+        let (name, level) = (requested.feature.to_string(), requested.max_version_level);
         updates.push(FeatureUpdate { name, level, update });
     }
     let validate_only = request.validate_only;
     let update =
         move |c: &engine::metadata::Controller<'_>| c.update_features(&updates, validate_only);
-    match call.controller().control.decide(update).await {
+    match ctx.controller().control.decide(update).await {
         Ok(Ok(())) => {}
-        Ok(Err(error)) => return refused(error.code(), &error),
-        Err(error) => return refused(error.code(), &error),
+        Ok(Err(error)) => return error_response(error.code(), &error),
+        Err(error) => return error_response(error.code(), &error),
     }
-    let results = request.feature_updates.into_iter().filter(|_| call.version < NO_RESULTS_SINCE);
-    let results = results.map(|asked| UpdatableFeatureResult {
-        feature: asked.feature,
+    let results = request.feature_updates.into_iter().filter(|_| ctx.version < NO_RESULTS_SINCE);
+    let results = results.map(|requested| UpdatableFeatureResult {
+        feature: requested.feature,
         error_message: None,
         ..Default::default()
     });
@@ -51,8 +51,8 @@ pub(crate) async fn handle(
     UpdateFeaturesResponse { error_message: None::<Str>, results, ..Default::default() }
 }
 
-fn update_type(asked: &FeatureUpdateKey, version: i16) -> Option<UpdateType> {
-    match (version < TYPES_SINCE, asked.allow_downgrade, asked.upgrade_type) {
+fn update_type(requested: &FeatureUpdateKey, version: i16) -> Option<UpdateType> {
+    match (version < TYPES_SINCE, requested.allow_downgrade, requested.upgrade_type) {
         (true, false, _) | (false, _, 1) => Some(UpdateType::Upgrade),
         (true, true, _) | (false, _, 2) => Some(UpdateType::SafeDowngrade),
         (false, _, 3) => Some(UpdateType::UnsafeDowngrade),

@@ -12,63 +12,63 @@ use wire::delete_records::response::{DeleteRecordsPartitionResult, DeleteRecords
 use wire::{DeleteRecordsRequest, DeleteRecordsResponse, ErrorCode};
 
 use super::super::context::RequestContext;
-use super::super::number;
-use super::owners::ask_owners;
+use super::super::error_number;
+use super::fan_out::run_on_owners;
 use crate::errors::KafkaCode;
 use crate::ids::PartitionId;
 use crate::metadata::State;
 use crate::replica_manager::ReplicaManager;
 
 /// Between two looks at whether the followers have moved their start.
-const FOLLOW_PAUSE: Duration = Duration::from_millis(5);
+const FOLLOWER_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 pub(crate) async fn handle(
-    call: RequestContext,
+    ctx: RequestContext,
     request: DeleteRecordsRequest,
 ) -> DeleteRecordsResponse {
-    let state = call.state();
-    let mut asks = Vec::new();
-    let mut refused = Vec::new();
+    let state = ctx.state();
+    let mut requests = Vec::new();
+    let mut rejections = Vec::new();
     for topic in &request.topics {
-        let known = state.image.topic(&topic.name);
+        let metadata = state.image.topic(&topic.name);
         for partition in &topic.partitions {
             let index = partition.partition_index;
-            refused.push(match known.filter(|topic| topic.partition(index).is_some()) {
+            rejections.push(match metadata.filter(|topic| topic.partition(index).is_some()) {
                 None => Some(ErrorCode::UnknownTopicOrPartition),
-                Some(topic) => forbidden(&state, topic).or_else(|| {
-                    asks.push((PartitionId { topic: topic.id, index }, partition.offset));
+                Some(topic) => check_deletable(&state, topic).or_else(|| {
+                    requests.push((PartitionId { topic: topic.id, index }, partition.offset));
                     None
                 }),
             });
         }
     }
-    let ids: Vec<PartitionId> = asks.iter().map(|(id, _)| *id).collect();
-    let mut advanced: Vec<Result<i64, ErrorCode>> = ask_owners(&call, asks, advance_here)
+    let ids: Vec<PartitionId> = requests.iter().map(|(id, _)| *id).collect();
+    let mut new_starts: Vec<Result<i64, ErrorCode>> = run_on_owners(&ctx, requests, advance_start)
         .await
         .into_iter()
-        .map(|answer| answer.unwrap_or(Err(ErrorCode::NotLeaderOrFollower)))
+        .map(|result| result.unwrap_or(Err(ErrorCode::NotLeaderOrFollower)))
         .collect();
-    let written = call.replicas().checkpoints.write().await;
-    if let Err(error) = &written {
+    let checkpointed = ctx.replicas().checkpoints.write().await;
+    if let Err(error) = &checkpointed {
         tracing::error!(
             %error,
             "cannot write checkpoints: deleted records may reappear after a restart"
         );
     }
-    let limit = Duration::from_millis(u64::from(request.timeout_ms.unsigned_abs()));
-    until_all_follow(&call, &ids, &mut advanced, limit).await;
-    let (mut refused, mut advanced) = (refused.into_iter(), advanced.into_iter());
+    let timeout = Duration::from_millis(u64::from(request.timeout_ms.unsigned_abs()));
+    wait_for_isr(&ctx, &ids, &mut new_starts, timeout).await;
+    let (mut rejections, mut new_starts) = (rejections.into_iter(), new_starts.into_iter());
     let topics = request.topics.into_iter().map(|topic| {
         let partitions = topic.partitions.iter().map(|partition| {
-            let answer = match (refused.next().flatten(), &written) {
+            let result = match (rejections.next().flatten(), &checkpointed) {
                 (Some(code), _) => Err(code),
-                (None, Ok(())) => advanced.next().expect("one answer for each that was asked"),
+                (None, Ok(())) => new_starts.next().expect("one answer for each that was asked"),
                 (None, Err(_)) => Err(ErrorCode::KafkaStorageError),
             };
             DeleteRecordsPartitionResult {
                 partition_index: partition.partition_index,
-                low_watermark: answer.unwrap_or(-1),
-                error_code: number(answer.err().unwrap_or(ErrorCode::None)),
+                low_watermark: result.unwrap_or(-1),
+                error_code: error_number(result.err().unwrap_or(ErrorCode::None)),
                 ..Default::default()
             }
         });
@@ -79,34 +79,35 @@ pub(crate) async fn handle(
 }
 
 /// Why records of this topic may not be deleted, if they may not.
-fn forbidden(state: &State, topic: &Topic) -> Option<ErrorCode> {
+fn check_deletable(state: &State, topic: &Topic) -> Option<ErrorCode> {
     if is_internal(&topic.name) {
         return Some(ErrorCode::InvalidTopic);
     }
     let overrides = state.image.config(&Resource::Topic(topic.name.clone()));
-    let policy = state.settings.topic_as_known(&overrides).cleanup_policy;
+    let policy = state.settings.topic_lenient(&overrides).cleanup_policy;
     (policy.compact && !policy.delete).then_some(ErrorCode::PolicyViolation)
 }
 
 /// Waits until all replicas in sync begin where the leaders do; those that do not in time are refused.
-async fn until_all_follow(
-    call: &RequestContext,
+async fn wait_for_isr(
+    ctx: &RequestContext,
     ids: &[PartitionId],
-    advanced: &mut [Result<i64, ErrorCode>],
-    limit: Duration,
+    new_starts: &mut [Result<i64, ErrorCode>],
+    timeout: Duration,
 ) {
-    let clock = &call.node().world.clock;
-    let deadline = clock.tick().saturating_add(limit);
-    let done = zip(ids, &*advanced).enumerate();
+    let clock = &ctx.node().world.clock;
+    let deadline = clock.tick().saturating_add(timeout);
+    let entries = zip(ids, &*new_starts).enumerate();
     let mut waiting: Vec<(usize, PartitionId, i64)> =
-        done.filter_map(|(at, (id, start))| Some((at, *id, (*start).ok()?))).collect();
+        entries.filter_map(|(slot, (id, start))| Some((slot, *id, (*start).ok()?))).collect();
     loop {
-        let asks = waiting.iter().map(|(_, id, start)| (*id, *start)).collect();
-        let mut follow = ask_owners(call, asks, all_follow).await.into_iter();
-        waiting.retain(|(at, ..)| match follow.next().flatten() {
-            Some(Ok(is_so)) => !is_so,
-            refused => {
-                advanced[*at] = refused.unwrap_or(Err(ErrorCode::NotLeaderOrFollower)).map(|_| -1);
+        let requests = waiting.iter().map(|(_, id, start)| (*id, *start)).collect();
+        let mut results = run_on_owners(ctx, requests, is_start_replicated).await.into_iter();
+        waiting.retain(|(slot, ..)| match results.next().flatten() {
+            Some(Ok(is_replicated)) => !is_replicated,
+            failure => {
+                new_starts[*slot] =
+                    failure.unwrap_or(Err(ErrorCode::NotLeaderOrFollower)).map(|_| -1);
                 false
             }
         });
@@ -114,35 +115,35 @@ async fn until_all_follow(
             return;
         }
         if clock.tick() >= deadline {
-            for (at, ..) in waiting {
-                advanced[at] = Err(ErrorCode::RequestTimedOut);
+            for (slot, ..) in waiting {
+                new_starts[slot] = Err(ErrorCode::RequestTimedOut);
             }
             return;
         }
-        clock.sleep(FOLLOW_PAUSE).await;
+        clock.sleep(FOLLOWER_POLL_INTERVAL).await;
     }
 }
 
-fn all_follow(
+fn is_start_replicated(
     replicas: &Rc<ReplicaManager>,
     id: PartitionId,
     start: i64,
 ) -> Result<bool, ErrorCode> {
-    let partition = replicas.partition(id).map_err(|missing| missing.code())?;
+    let partition = replicas.partition(id).map_err(|error| error.code())?;
     let partition = partition.borrow();
     match partition.is_leader() {
-        true => Ok(partition.all_begin_at(start)),
+        true => Ok(partition.isr_starts_at(start)),
         false => Err(ErrorCode::NotLeaderOrFollower),
     }
 }
 
 /// Runs on the owner; gives the start. An offset at or below it is fine already.
-fn advance_here(
+fn advance_start(
     replicas: &Rc<ReplicaManager>,
     id: PartitionId,
-    asked: i64,
+    requested_offset: i64,
 ) -> Result<i64, ErrorCode> {
-    let partition = replicas.partition(id).map_err(|missing| missing.code())?;
+    let partition = replicas.partition(id).map_err(|error| error.code())?;
     let (start, removal) = {
         let mut partition = partition.borrow_mut();
         if !partition.is_leader() || !replicas.membership.may_lead(replicas.now()) {
@@ -152,16 +153,16 @@ fn advance_here(
             return Err(ErrorCode::KafkaStorageError);
         }
         let watermark = partition.offsets().high_watermark;
-        let to = if asked == -1 { watermark } else { asked };
-        if !(0..=watermark).contains(&to) {
+        let new_start = if requested_offset == -1 { watermark } else { requested_offset };
+        if !(0..=watermark).contains(&new_start) {
             return Err(ErrorCode::OffsetOutOfRange);
         }
-        let removal = partition.advance_start(to);
+        let removal = partition.advance_start(new_start);
         (partition.offsets().start, removal)
     };
     if let Some(job) = removal {
         // In the background, and not before the new start is on disk.
-        replicas.remove(&partition, job);
+        replicas.remove_files(&partition, job);
     }
     Ok(start)
 }
@@ -175,7 +176,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_setting_that_cannot_be_read_opens_no_compacted_topic() {
+    fn compacted_topic_stays_protected_with_an_unparsable_setting() {
         let settings = Settings::resolve(Properties::new()).expect("the defaults are good");
         let mut state = State::new(&settings);
         state.image.apply(&Record::Topic { id: Uuid([7; 16]), name: "t".into() });
@@ -186,6 +187,6 @@ mod tests {
             state.image.apply(&Record::Config { resource, key, value });
         }
         let topic = state.image.topic("t").expect("it was created");
-        assert_eq!(forbidden(&state, topic), Some(ErrorCode::PolicyViolation));
+        assert_eq!(check_deletable(&state, topic), Some(ErrorCode::PolicyViolation));
     }
 }

@@ -7,31 +7,32 @@ use wire::describe_producers::response::{PartitionResponse, ProducerState, Topic
 use wire::{DescribeProducersRequest, DescribeProducersResponse, ErrorCode, Str, Uuid};
 
 use super::super::context::RequestContext;
-use super::super::number;
-use super::owners::ask_owners;
+use super::super::error_number;
+use super::fan_out::run_on_owners;
 use crate::errors::KafkaCode;
 use crate::ids::PartitionId;
 use crate::replica_manager::ReplicaManager;
 
 pub(crate) async fn handle(
-    call: RequestContext,
+    ctx: RequestContext,
     request: DescribeProducersRequest,
 ) -> DescribeProducersResponse {
     // A partition that is named repeatedly is described once, which bounds the response.
-    let mut wanted: BTreeMap<Str, BTreeSet<i32>> = BTreeMap::new();
+    let mut requested: BTreeMap<Str, BTreeSet<i32>> = BTreeMap::new();
     for topic in request.topics {
-        wanted.entry(topic.name).or_default().extend(topic.partition_indexes);
+        requested.entry(topic.name).or_default().extend(topic.partition_indexes);
     }
-    let (state, mut topics) = (call.state(), Vec::new());
-    for (name, indexes) in wanted {
+    let (state, mut topics) = (ctx.state(), Vec::new());
+    for (name, indexes) in requested {
         let topic = state.image.topic(&name).map_or(Uuid::ZERO, |topic| topic.id);
-        let asks = indexes.iter().map(|&index| (PartitionId { topic, index }, ())).collect();
-        let answers = ask_owners(&call, asks, |replicas, id, ()| producers(replicas, id)).await;
-        let partitions = indexes.into_iter().zip(answers).map(|(partition_index, answer)| {
+        let queries = indexes.iter().map(|&index| (PartitionId { topic, index }, ())).collect();
+        let results =
+            run_on_owners(&ctx, queries, |replicas, id, ()| producers(replicas, id)).await;
+        let partitions = indexes.into_iter().zip(results).map(|(partition_index, result)| {
             let (error_code, active_producers) =
-                match answer.unwrap_or(Err(ErrorCode::NotLeaderOrFollower)) {
+                match result.unwrap_or(Err(ErrorCode::NotLeaderOrFollower)) {
                     Ok(producers) => (0, producers),
-                    Err(code) => (number(code), Vec::new()),
+                    Err(code) => (error_number(code), Vec::new()),
                 };
             PartitionResponse {
                 partition_index,
@@ -53,7 +54,7 @@ fn producers(
     let partition = partition.borrow();
     let states = partition.producers().iter().filter_map(|(producer_id, producer)| {
         // A marker with a new epoch leaves no batch.
-        let marker_ms = (producer.coordinator_epoch >= 0).then_some(producer.seen_ms);
+        let marker_ms = (producer.coordinator_epoch >= 0).then_some(producer.last_seen_ms);
         Some(ProducerState {
             producer_id,
             producer_epoch: producer.epoch.into(),

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use engine::BrokerId;
+use engine::fetch_session::{PartitionFetch, SessionRequest, TopicKey};
 use engine::security::QuotaKind;
-use engine::session::{SessionRequest, TopicKey, Wanted};
 use wire::visit::TopicRef;
 use wire::visit::fetch::Fetch;
 
@@ -17,7 +17,7 @@ use crate::log_reader::{DEBUGGING_REPLICA_ID, Reader};
 const RACKS_SINCE: i16 = 11;
 
 /// The request without its partitions.
-pub(super) struct Terms {
+pub(super) struct FetchParams {
     pub(super) max_wait: Duration,
     pub(super) min_bytes: usize,
     pub(super) max_bytes: usize,
@@ -28,21 +28,21 @@ pub(super) struct Terms {
 
 /// Reads a request. What is wrong with it ends its connection.
 pub(super) fn read_request(
-    call: &RequestContext,
+    ctx: &RequestContext,
     body: &Body,
-) -> Result<(Terms, SessionRequest), String> {
-    let request = Fetch::parse(&body.frame, body.at, call.version)
-        .map_err(|error| format!("cannot read FetchRequest v{}: {error}", call.version))?;
+) -> Result<(FetchParams, SessionRequest), String> {
+    let request = Fetch::parse(&body.frame, body.body_start, ctx.version)
+        .map_err(|error| format!("cannot read FetchRequest v{}: {error}", ctx.version))?;
     let unsigned = |value: i32| usize::try_from(value).unwrap_or(0);
-    let fetch_max = call.state().settings.broker.fetch_max_bytes;
+    let fetch_max = ctx.state().settings.broker.fetch_max_bytes;
     // One response takes at most a second's worth of the quota, so that throttle times stay short.
-    let fetch_max = call
+    let fetch_max = ctx
         .context
         .throttle
         .rate(QuotaKind::Fetch)
         .map_or(fetch_max, |rate| fetch_max.min(rate.get() as i32));
-    let is_denied = request.replica_id >= 0 && !call.is_broker();
-    let terms = Terms {
+    let is_denied = request.replica_id >= 0 && !ctx.is_broker();
+    let params = FetchParams {
         is_denied,
         max_wait: Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0)),
         min_bytes: unsigned(request.min_bytes.min(request.max_bytes)),
@@ -51,37 +51,37 @@ pub(super) fn read_request(
             0.. if !is_denied => Reader::Replica {
                 id: BrokerId(request.replica_id),
                 epoch: request.replica_epoch,
-                news: call
+                dirty_partitions: ctx
                     .shard()
-                    .news
+                    .dirty_partitions
                     .borrow()
                     .get(&request.session_id)
                     .map_or_else(Arc::default, Arc::clone),
             },
             DEBUGGING_REPLICA_ID => Reader::Debugging,
             _ => Reader::Consumer {
-                committed: request.isolation_level == 1,
-                rack: (call.version >= RACKS_SINCE).then(|| request.rack_id.into()),
+                read_committed: request.isolation_level == 1,
+                rack: (ctx.version >= RACKS_SINCE).then(|| request.rack_id.into()),
             },
         },
     };
-    let mut names = Names::default();
+    let mut names = TopicNameCache::default();
     let session = SessionRequest {
         session_id: request.session_id,
         epoch: request.session_epoch,
-        uses_topic_ids: call.version >= 13,
-        replica: terms.reader.replica(),
+        uses_topic_ids: ctx.version >= 13,
+        replica: params.reader.replica(),
         partitions: request
             .partitions()
             .map(|partition| {
-                let wanted = Wanted {
+                let fetch_partition = PartitionFetch {
                     fetch_offset: partition.fetch_offset,
                     max_bytes: partition.max_bytes,
                     current_leader_epoch: partition.current_leader_epoch,
                     last_fetched_epoch: partition.last_fetched_epoch,
                     log_start_offset: partition.log_start_offset,
                 };
-                ((names.key(partition.topic), partition.index), wanted)
+                ((names.key(partition.topic), partition.index), fetch_partition)
             })
             .collect(),
         forgotten: request
@@ -89,16 +89,16 @@ pub(super) fn read_request(
             .map(|partition| (names.key(partition.topic), partition.index))
             .collect(),
     };
-    Ok((terms, session))
+    Ok((params, session))
 }
 
 /// Shares one allocation among the partitions of a topic, which follow each other in a request.
 #[derive(Default)]
-struct Names {
+struct TopicNameCache {
     last: Option<Arc<str>>,
 }
 
-impl Names {
+impl TopicNameCache {
     fn key(&mut self, topic: TopicRef<'_>) -> TopicKey {
         match topic {
             TopicRef::Id(id) => TopicKey::Id(id),

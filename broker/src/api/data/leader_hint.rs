@@ -6,40 +6,40 @@ use std::collections::BTreeMap;
 use engine::BrokerId;
 use wire::{ErrorCode, Str, Uuid};
 
-use super::super::context::{RequestContext, topic_by};
-use super::super::number;
+use super::super::context::{RequestContext, topic_by_name_or_id};
+use super::super::error_number;
 
 /// Who leads, and under which epoch.
-pub(in crate::api) struct Hint {
+pub(in crate::api) struct LeaderHint {
     pub(in crate::api) leader: i32,
     pub(in crate::api) epoch: i32,
 }
 
 /// The leaders that one answer names, each with its address.
 #[derive(Default)]
-pub(in crate::api) struct Leaders(BTreeMap<i32, (Str, i32)>);
+pub(in crate::api) struct LeaderHints(BTreeMap<i32, (Str, i32)>);
 
-impl Leaders {
+impl LeaderHints {
     /// Who leads a partition that was refused with `error_code`, if it was for that and somebody else is
     /// known to lead.
     pub(in crate::api) fn hint(
         &mut self,
-        call: &RequestContext,
+        ctx: &RequestContext,
         (name, id, index): (&str, Uuid, i32),
         error_code: i16,
-    ) -> Option<Hint> {
-        let is_about_leaders = [ErrorCode::NotLeaderOrFollower, ErrorCode::FencedLeaderEpoch]
+    ) -> Option<LeaderHint> {
+        let is_leader_error = [ErrorCode::NotLeaderOrFollower, ErrorCode::FencedLeaderEpoch]
             .into_iter()
-            .any(|code| number(code) == error_code);
-        if !is_about_leaders {
+            .any(|code| error_number(code) == error_code);
+        if !is_leader_error {
             return None;
         }
-        let state = call.state();
-        let partition = topic_by(&state, name, id)?.partition(index)?;
-        let BrokerId(leader) = partition.leader.filter(|id| *id != call.node().id)?;
-        let address = call.address_of(state.image.broker(BrokerId(leader))?)?;
+        let state = ctx.state();
+        let partition = topic_by_name_or_id(&state, name, id)?.partition(index)?;
+        let BrokerId(leader) = partition.leader.filter(|id| *id != ctx.node().id)?;
+        let address = ctx.address_of(state.image.broker(BrokerId(leader))?)?;
         self.0.insert(leader, address);
-        Some(Hint { leader, epoch: partition.leader_epoch.0 })
+        Some(LeaderHint { leader, epoch: partition.leader_epoch.0 })
     }
 
     /// Their addresses: id, host, port.

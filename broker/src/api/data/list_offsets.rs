@@ -10,27 +10,29 @@ use std::sync::Arc;
 use client::admin::offsets::ONLY_MARKERS;
 use engine::LeaderEpoch;
 use futures_util::{StreamExt, stream};
-use storage::{TimestampFound, TimestampQuery, TimestampSearch};
+use storage::{TimestampAndOffset, TimestampQuery, TimestampSearch};
 use wire::list_offsets::response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse};
 use wire::{ErrorCode, ListOffsetsRequest, ListOffsetsResponse};
 use world::tasks::{Pool, blocking};
 
 use super::super::context::RequestContext;
-use super::super::number;
-use super::owners::ask_owners;
+use super::super::error_number;
+use super::fan_out::run_on_owners;
 use crate::errors::KafkaCode;
 use crate::ids::PartitionId;
-use crate::log_reader::{DEBUGGING_REPLICA_ID, far_refusal, is_readable_follower, refusal};
+use crate::log_reader::{
+    DEBUGGING_REPLICA_ID, check_follower_read, check_leader_read, is_readable_follower,
+};
 use crate::partition::Partition;
 use crate::replica_manager::ReplicaManager;
 use crate::tier;
 
 /// So many partitions of one request are searched at the same time: the bucket may take a while for each.
-const SEARCHES_AT_ONCE: usize = 16;
+const MAX_CONCURRENT_SEARCHES: usize = 16;
 
 /// What a timestamp asks for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Question {
+pub(super) enum OffsetSpec {
     Latest,
     Earliest,
     /// The first one on local disk (-4, KIP-405).
@@ -42,10 +44,10 @@ pub(super) enum Question {
     Time(TimestampQuery),
 }
 
-impl Question {
+impl OffsetSpec {
     /// `None` if this version does not know the question.
-    fn read(timestamp: i64, version: i16) -> Option<Self> {
-        let (question, since) = match timestamp {
+    fn from_timestamp(timestamp: i64, version: i16) -> Option<Self> {
+        let (spec, since) = match timestamp {
             -1 => (Self::Latest, 1),
             -2 => (Self::Earliest, 1),
             -3 => (Self::Time(TimestampQuery::Max), 7),
@@ -55,112 +57,114 @@ impl Question {
             0.. => (Self::Time(TimestampQuery::AtOrAfter(timestamp)), 1),
             _ => return None,
         };
-        (version >= since).then_some(question)
+        (version >= since).then_some(spec)
     }
 }
 
 /// What one partition is asked.
 #[derive(Clone, Copy)]
-pub(super) struct Ask {
-    pub(super) question: Question,
+pub(super) struct OffsetQuery {
+    pub(super) spec: OffsetSpec,
     pub(super) current_leader_epoch: i32,
-    pub(super) visible: Visible,
+    pub(super) limit: VisibleEnd,
 }
 
 /// How far the asker may see.
 #[derive(Clone, Copy)]
-pub(super) enum Visible {
-    Watermark,
-    Stable,
-    End,
+pub(super) enum VisibleEnd {
+    HighWatermark,
+    LastStable,
+    LogEnd,
     /// The end of this replica, which may be a follower.
     ReplicaEnd,
 }
 
-impl Visible {
-    fn of(request: &ListOffsetsRequest) -> Self {
+impl VisibleEnd {
+    fn for_request(request: &ListOffsetsRequest) -> Self {
         match (request.replica_id, request.isolation_level) {
-            (-1, 1) => Self::Stable,
-            (-1, _) => Self::Watermark,
+            (-1, 1) => Self::LastStable,
+            (-1, _) => Self::HighWatermark,
             (DEBUGGING_REPLICA_ID, _) => Self::ReplicaEnd,
-            _ => Self::End,
+            _ => Self::LogEnd,
         }
     }
 }
 
 /// What the partition's owner knows, or what has to be looked up on disk.
-enum Found {
-    Here(Offset),
+enum OffsetLookup {
+    Resolved(ListedOffset),
     Search {
         id: PartitionId,
         search: Box<TimestampSearch>,
         /// What is to be asked of the bucket, if some of the log is there alone.
-        tiered: Option<tier::Question>,
+        remote_query: Option<tier::RemoteOffsetQuery>,
         visible_end: i64,
         /// Whether there is nothing beyond that which the asker might have been told of (KIP-207).
-        is_whole: bool,
+        is_end_current: bool,
         /// The timestamp to report if there is no such record.
-        absent: i64,
+        absent_timestamp: i64,
     },
 }
 
 /// An answer; -1 is "none" in all three.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Offset {
+pub(super) struct ListedOffset {
     pub(super) timestamp: i64,
     offset: i64,
     leader_epoch: i32,
 }
 
-impl Offset {
+impl ListedOffset {
     const NONE: Self = Self { timestamp: -1, offset: -1, leader_epoch: -1 };
 }
 
 pub(crate) async fn handle(
-    call: RequestContext,
+    ctx: RequestContext,
     request: ListOffsetsRequest,
 ) -> ListOffsetsResponse {
-    let state = call.state();
-    let visible = Visible::of(&request);
-    let mut times: BTreeMap<(&str, i32), usize> = BTreeMap::new();
+    let state = ctx.state();
+    let limit = VisibleEnd::for_request(&request);
+    let mut occurrences: BTreeMap<(&str, i32), usize> = BTreeMap::new();
     for topic in &request.topics {
         for partition in &topic.partitions {
-            *times.entry((&topic.name, partition.partition_index)).or_default() += 1;
+            *occurrences.entry((&topic.name, partition.partition_index)).or_default() += 1;
         }
     }
-    let mut asks = Vec::new();
-    let mut refused = Vec::new();
+    let mut queries = Vec::new();
+    let mut rejections = Vec::new();
     for topic in &request.topics {
-        let known = state.image.topic(&topic.name);
+        let metadata = state.image.topic(&topic.name);
         for partition in &topic.partitions {
             let index = partition.partition_index;
-            let question = Question::read(partition.timestamp, call.version);
-            let target = known.filter(|topic| topic.partition(index).is_some());
-            let checked = match (question, target) {
-                _ if times[&(topic.name.as_str(), index)] > 1 => Err(ErrorCode::InvalidRequest),
+            let spec = OffsetSpec::from_timestamp(partition.timestamp, ctx.version);
+            let target = metadata.filter(|topic| topic.partition(index).is_some());
+            let checked = match (spec, target) {
+                _ if occurrences[&(topic.name.as_str(), index)] > 1 => {
+                    Err(ErrorCode::InvalidRequest)
+                }
                 (_, None) => Err(ErrorCode::UnknownTopicOrPartition),
                 (None, _) => Err(ErrorCode::UnsupportedVersion),
-                (Some(question), Some(topic)) => {
+                (Some(spec), Some(topic)) => {
                     let current_leader_epoch = partition.current_leader_epoch;
-                    let ask = Ask { question, current_leader_epoch, visible };
-                    asks.push((PartitionId { topic: topic.id, index }, ask));
+                    let offset_query = OffsetQuery { spec, current_leader_epoch, limit };
+                    queries.push((PartitionId { topic: topic.id, index }, offset_query));
                     Ok(())
                 }
             };
-            refused.push(checked.err());
+            rejections.push(checked.err());
         }
     }
-    let mut found = look_up(&call, asks).await.into_iter();
-    let mut refused = refused.into_iter();
+    let mut results = fetch_offsets(&ctx, queries).await.into_iter();
+    let mut rejections = rejections.into_iter();
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in &request.topics {
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for partition in &topic.partitions {
-            let answer = match refused.next().flatten() {
+            let result = match rejections.next().flatten() {
                 Some(code) => Err(code),
-                None => found.next().expect("what is not refused is looked up"),
+                None => results.next().expect("what is not refused is looked up"),
             };
-            partitions.push(describe(partition.partition_index, answer, call.version));
+            partitions.push(describe(partition.partition_index, result, ctx.version));
         }
         let name = topic.name.clone();
         topics.push(ListOffsetsTopicResponse { name, partitions, ..Default::default() });
@@ -169,121 +173,147 @@ pub(crate) async fn handle(
 }
 
 /// The answers, in the order of `asks`. What has to be searched for is, some at a time.
-pub(super) async fn look_up(
-    call: &RequestContext,
-    asks: Vec<(PartitionId, Ask)>,
-) -> Vec<Result<Offset, ErrorCode>> {
-    let found = ask_owners(call, asks, ask_here).await;
-    let settled = found.into_iter().map(|found| async move {
-        match found {
-            Some(Ok(found)) => settle(call, found).await,
+pub(super) async fn fetch_offsets(
+    ctx: &RequestContext,
+    queries: Vec<(PartitionId, OffsetQuery)>,
+) -> Vec<Result<ListedOffset, ErrorCode>> {
+    let lookup = run_on_owners(ctx, queries, lookup_on_shard).await;
+    let lookups = lookup.into_iter().map(|lookup| async move {
+        match lookup {
+            Some(Ok(lookup)) => complete_lookup(ctx, lookup).await,
             Some(Err(code)) => Err(code),
             None => Err(ErrorCode::NotLeaderOrFollower),
         }
     });
-    stream::iter(settled).buffered(SEARCHES_AT_ONCE).collect().await
+    stream::iter(lookups).buffered(MAX_CONCURRENT_SEARCHES).collect().await
 }
 
 /// Runs on the owner.
-fn ask_here(replicas: &Rc<ReplicaManager>, id: PartitionId, ask: Ask) -> Result<Found, ErrorCode> {
-    let partition = replicas.partition(id).map_err(|missing| missing.code())?;
+fn lookup_on_shard(
+    replicas: &Rc<ReplicaManager>,
+    id: PartitionId,
+    offset_query: OffsetQuery,
+) -> Result<OffsetLookup, ErrorCode> {
+    let partition = replicas.partition(id).map_err(|error| error.code())?;
     let partition = partition.borrow();
     let on_follower =
-        matches!(ask.visible, Visible::ReplicaEnd) && is_readable_follower(&partition);
-    let refusal = if on_follower { far_refusal } else { refusal };
-    if let Some(code) = refusal(replicas, &partition, ask.current_leader_epoch) {
+        matches!(offset_query.limit, VisibleEnd::ReplicaEnd) && is_readable_follower(&partition);
+    let check_readable = if on_follower { check_follower_read } else { check_leader_read };
+    if let Some(code) = check_readable(replicas, &partition, offset_query.current_leader_epoch) {
         return Err(code);
     }
     // The watermark of an earlier leader may be ahead of what is known here (KIP-207).
-    let is_whole =
-        matches!(ask.visible, Visible::End | Visible::ReplicaEnd) || partition.knows_watermark();
+    let is_end_current = matches!(offset_query.limit, VisibleEnd::LogEnd | VisibleEnd::ReplicaEnd)
+        || partition.is_watermark_current();
     let epoch = partition.leader_epoch();
     let offsets = partition.offsets();
-    let visible_end = match ask.visible {
-        Visible::Watermark => offsets.high_watermark,
-        Visible::Stable => offsets.last_stable,
-        Visible::End | Visible::ReplicaEnd => offsets.end,
+    let visible_end = match offset_query.limit {
+        VisibleEnd::HighWatermark => offsets.high_watermark,
+        VisibleEnd::LastStable => offsets.last_stable,
+        VisibleEnd::LogEnd | VisibleEnd::ReplicaEnd => offsets.end,
     };
-    Ok(match ask.question {
-        Question::Latest if !is_whole => return Err(ErrorCode::OffsetNotAvailable),
-        Question::Latest => {
-            Found::Here(Offset { offset: visible_end, leader_epoch: epoch.0, ..Offset::NONE })
-        }
-        Question::Earliest => at(&partition, offsets.start),
-        Question::EarliestLocal => at(&partition, offsets.local_start),
+    Ok(match offset_query.spec {
+        OffsetSpec::Latest if !is_end_current => return Err(ErrorCode::OffsetNotAvailable),
+        OffsetSpec::Latest => OffsetLookup::Resolved(ListedOffset {
+            offset: visible_end,
+            leader_epoch: epoch.0,
+            ..ListedOffset::NONE
+        }),
+        OffsetSpec::Earliest => resolved_at(&partition, offsets.start),
+        OffsetSpec::EarliestLocal => resolved_at(&partition, offsets.local_start),
         // As Kafka tells it where nothing is there, or is to be.
-        Question::LatestTiered | Question::EarliestPending
+        OffsetSpec::LatestTiered | OffsetSpec::EarliestPending
             if partition.log_config().tiering.is_none() =>
         {
-            Found::Here(Offset::NONE)
+            OffsetLookup::Resolved(ListedOffset::NONE)
         }
-        Question::LatestTiered => match partition.tier() {
-            Some(tier) if tier.end > tier.start => at(&partition, tier.end - 1),
-            Some(_) | None => Found::Here(Offset::NONE),
+        OffsetSpec::LatestTiered => match partition.tier() {
+            Some(tier) if tier.end > tier.start => resolved_at(&partition, tier.end - 1),
+            Some(_) | None => OffsetLookup::Resolved(ListedOffset::NONE),
         },
-        Question::EarliestPending => {
+        OffsetSpec::EarliestPending => {
             let end = partition.tier().map_or(0, |tier| tier.end);
-            at(&partition, end.max(offsets.start))
+            resolved_at(&partition, end.max(offsets.start))
         }
-        Question::Time(query) => {
+        OffsetSpec::Time(query) => {
             let (start, local_start) = (offsets.start, offsets.local_start);
             let (search, tier) = partition.search_timestamp(query);
-            let tiered = tier.map(|tier| tier::Question { tier, query, start, local_start });
+            let remote_query =
+                tier.map(|tier| tier::RemoteOffsetQuery { tier, query, start, local_start });
             let search = Box::new(search);
-            let absent = match query {
+            let absent_timestamp = match query {
                 TimestampQuery::From(from) if from.max(start) < visible_end => ONLY_MARKERS,
                 _ => -1,
             };
-            Found::Search { id, search, tiered, visible_end, is_whole, absent }
+            OffsetLookup::Search {
+                id,
+                search,
+                remote_query,
+                visible_end,
+                is_end_current,
+                absent_timestamp,
+            }
         }
     })
 }
 
 /// An offset, and whose epoch it is of.
-fn at(partition: &Partition, offset: i64) -> Found {
-    let known = partition.epochs().epoch_of(offset);
-    let LeaderEpoch(leader_epoch) = known.unwrap_or(partition.leader_epoch());
-    Found::Here(Offset { offset, leader_epoch, ..Offset::NONE })
+fn resolved_at(partition: &Partition, offset: i64) -> OffsetLookup {
+    let epoch = partition.epochs().epoch_of(offset);
+    let LeaderEpoch(leader_epoch) = epoch.unwrap_or(partition.leader_epoch());
+    OffsetLookup::Resolved(ListedOffset { offset, leader_epoch, ..ListedOffset::NONE })
 }
 
-async fn settle(call: &RequestContext, found: Found) -> Result<Offset, ErrorCode> {
-    let (id, search, tiered, visible_end, is_whole, absent) = match found {
-        Found::Here(offset) => return Ok(offset),
-        Found::Search { id, search, tiered, visible_end, is_whole, absent } => {
-            (id, search, tiered, visible_end, is_whole, absent)
-        }
+async fn complete_lookup(
+    ctx: &RequestContext,
+    found: OffsetLookup,
+) -> Result<ListedOffset, ErrorCode> {
+    let (id, search, remote_query, visible_end, is_end_current, absent_timestamp) = match found {
+        OffsetLookup::Resolved(offset) => return Ok(offset),
+        OffsetLookup::Search {
+            id,
+            search,
+            remote_query,
+            visible_end,
+            is_end_current,
+            absent_timestamp,
+        } => (id, search, remote_query, visible_end, is_end_current, absent_timestamp),
     };
-    let in_bucket = match tiered {
-        Some(question) => call.tiers().search(id, question).await.map_err(|error| {
-            call.tiers().missed(&error);
+    let remote_match = match remote_query {
+        Some(query) => ctx.tiers().search(id, query).await.map_err(|error| {
+            ctx.tiers().report_missing(&error);
             tracing::debug!(%error, "offset lookup by timestamp failed in remote storage");
             error.code()
         })?,
         None => None,
     };
-    let asks_for_newest = tiered.is_some_and(|it| it.query == TimestampQuery::Max);
-    let found = match in_bucket {
-        Some(found) if !asks_for_newest => Some(found),
-        in_bucket => TimestampFound::newer(in_bucket, search_here(call, id, *search).await?),
+    let is_max_timestamp = remote_query.is_some_and(|it| it.query == TimestampQuery::Max);
+    let found = match remote_match {
+        Some(found) if !is_max_timestamp => Some(found),
+        remote_match => {
+            TimestampAndOffset::latest_of(remote_match, search_local(ctx, id, *search).await?)
+        }
     };
     // What the asker may not see yet is not there.
     match found.filter(|found| found.offset < visible_end) {
-        Some(TimestampFound { timestamp, offset, leader_epoch }) => {
-            Ok(Offset { timestamp, offset, leader_epoch })
+        Some(TimestampAndOffset { timestamp, offset, leader_epoch }) => {
+            Ok(ListedOffset { timestamp, offset, leader_epoch })
         }
-        None if is_whole => Ok(Offset { timestamp: absent, ..Offset::NONE }),
+        None if is_end_current => {
+            Ok(ListedOffset { timestamp: absent_timestamp, ..ListedOffset::NONE })
+        }
         None => Err(ErrorCode::OffsetNotAvailable),
     }
 }
 
-async fn search_here(
-    call: &RequestContext,
+async fn search_local(
+    ctx: &RequestContext,
     id: PartitionId,
     search: TimestampSearch,
-) -> Result<Option<TimestampFound>, ErrorCode> {
-    let tasks = Arc::clone(&call.node().world.tasks);
+) -> Result<Option<TimestampAndOffset>, ErrorCode> {
+    let tasks = Arc::clone(&ctx.node().world.tasks);
     blocking(&*tasks, Pool::Read, move || search.run()).await.map_err(|error| {
-        if call.replicas().read_failed(id, &error) {
+        if ctx.replicas().report_read_error(id, &error) {
             tracing::error!(%error, "offset lookup by timestamp failed");
         }
         error.code()
@@ -292,15 +322,15 @@ async fn search_here(
 
 fn describe(
     partition_index: i32,
-    answer: Result<Offset, ErrorCode>,
+    result: Result<ListedOffset, ErrorCode>,
     version: i16,
 ) -> ListOffsetsPartitionResponse {
-    let error_code = number(match answer.err() {
+    let error_code = error_number(match result.err() {
         // Clients of these versions do not know it (KIP-207).
         Some(ErrorCode::OffsetNotAvailable) if version < 5 => ErrorCode::LeaderNotAvailable,
         code => code.unwrap_or(ErrorCode::None),
     });
-    let Offset { timestamp, offset, leader_epoch } = answer.unwrap_or(Offset::NONE);
+    let ListedOffset { timestamp, offset, leader_epoch } = result.unwrap_or(ListedOffset::NONE);
     let leader_epoch = if version >= 4 { leader_epoch } else { -1 };
     ListOffsetsPartitionResponse {
         partition_index,
@@ -316,33 +346,38 @@ fn describe(
 mod tests {
     use wire::ErrorCode;
 
-    use super::{Question, TimestampQuery, describe};
+    use super::{OffsetSpec, TimestampQuery, describe};
 
     #[test]
-    fn a_client_is_told_an_error_that_its_version_knows() {
-        let told = |version| describe(0, Err(ErrorCode::OffsetNotAvailable), version).error_code;
-        assert_eq!(told(4), i16::from(ErrorCode::LeaderNotAvailable));
-        assert_eq!(told(5), i16::from(ErrorCode::OffsetNotAvailable));
+    fn offset_not_available_is_mapped_for_old_versions() {
+        let error_code =
+            |version| describe(0, Err(ErrorCode::OffsetNotAvailable), version).error_code;
+        assert_eq!(error_code(4), i16::from(ErrorCode::LeaderNotAvailable));
+        assert_eq!(error_code(5), i16::from(ErrorCode::OffsetNotAvailable));
     }
 
     #[test]
-    fn a_question_is_known_from_its_version_on() {
-        for (timestamp, since, question) in [
-            (-1, 1, Question::Latest),
-            (-2, 1, Question::Earliest),
-            (-3, 7, Question::Time(TimestampQuery::Max)),
-            (-4, 8, Question::EarliestLocal),
-            (-5, 9, Question::LatestTiered),
-            (-6, 11, Question::EarliestPending),
-            (0, 1, Question::Time(TimestampQuery::AtOrAfter(0))),
+    fn special_timestamps_require_their_minimum_version() {
+        for (timestamp, since, spec) in [
+            (-1, 1, OffsetSpec::Latest),
+            (-2, 1, OffsetSpec::Earliest),
+            (-3, 7, OffsetSpec::Time(TimestampQuery::Max)),
+            (-4, 8, OffsetSpec::EarliestLocal),
+            (-5, 9, OffsetSpec::LatestTiered),
+            (-6, 11, OffsetSpec::EarliestPending),
+            (0, 1, OffsetSpec::Time(TimestampQuery::AtOrAfter(0))),
         ] {
             for version in 1..=11 {
-                let expected = (version >= since).then_some(question);
-                assert_eq!(Question::read(timestamp, version), expected, "{timestamp} v{version}");
+                let expected = (version >= since).then_some(spec);
+                assert_eq!(
+                    OffsetSpec::from_timestamp(timestamp, version),
+                    expected,
+                    "{timestamp} v{version}"
+                );
             }
         }
         for unknown in [-7, i64::MIN] {
-            assert_eq!(Question::read(unknown, 11), None);
+            assert_eq!(OffsetSpec::from_timestamp(unknown, 11), None);
         }
     }
 }

@@ -8,38 +8,38 @@ use wire::list_timestamps::response::{
 use wire::{ErrorCode, ListTimestampsRequest, ListTimestampsResponse};
 
 use super::super::context::RequestContext;
-use super::super::number;
-use super::list_offsets::{Ask, Question, Visible, look_up};
+use super::super::error_number;
+use super::list_offsets::{OffsetQuery, OffsetSpec, VisibleEnd, fetch_offsets};
 use crate::ids::PartitionId;
 
 pub(crate) async fn handle(
-    call: RequestContext,
+    ctx: RequestContext,
     request: ListTimestampsRequest,
 ) -> ListTimestampsResponse {
-    let state = call.state();
-    let mut asks = Vec::new();
+    let state = ctx.state();
+    let mut queries = Vec::new();
     for topic in &request.topics {
         // Nobody leads a partition of no topic: it is refused there.
         let id = state.image.topic(&topic.name).map_or(wire::Uuid::ZERO, |topic| topic.id);
         for partition in &topic.partitions {
-            let ask = Ask {
-                question: Question::Time(TimestampQuery::From(partition.offset)),
+            let query = OffsetQuery {
+                spec: OffsetSpec::Time(TimestampQuery::From(partition.offset)),
                 current_leader_epoch: -1,
-                visible: Visible::Watermark,
+                limit: VisibleEnd::HighWatermark,
             };
-            asks.push((PartitionId { topic: id, index: partition.index }, ask));
+            queries.push((PartitionId { topic: id, index: partition.index }, query));
         }
     }
-    let mut found = look_up(&call, asks).await.into_iter();
+    let mut results = fetch_offsets(&ctx, queries).await.into_iter();
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in request.topics {
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for partition in topic.partitions {
-            let answer = found.next().expect("each partition is looked up");
+            let result = results.next().expect("each partition is looked up");
             partitions.push(ListTimestampsPartitionResponse {
                 index: partition.index,
-                error_code: number(answer.err().unwrap_or(ErrorCode::None)),
-                timestamp: answer.map_or(-1, |found| found.timestamp),
+                error_code: error_number(result.err().unwrap_or(ErrorCode::None)),
+                timestamp: result.map_or(-1, |results| results.timestamp),
                 ..Default::default()
             });
         }

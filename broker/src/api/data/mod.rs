@@ -2,12 +2,12 @@
 
 pub(super) mod delete_records;
 pub(super) mod describe_producers;
+mod fan_out;
 pub(super) mod fetch;
 mod fetch_request;
 pub(super) mod leader_hint;
 pub(super) mod list_offsets;
 pub(super) mod list_timestamps;
 pub(super) mod offset_for_leader_epoch;
-mod owners;
 pub(super) mod produce;
 pub(super) mod tend_tier;

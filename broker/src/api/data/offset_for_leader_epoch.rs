@@ -8,50 +8,53 @@ use wire::offset_for_leader_epoch::response::{EpochEndOffset, OffsetForLeaderTop
 use wire::{ErrorCode, OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse};
 
 use super::super::context::RequestContext;
-use super::super::number;
-use super::owners::ask_owners;
+use super::super::error_number;
+use super::fan_out::run_on_owners;
 use crate::errors::KafkaCode;
 use crate::ids::PartitionId;
-use crate::log_reader::refusal;
+use crate::log_reader::check_leader_read;
 use crate::replica_manager::ReplicaManager;
 
 #[derive(Clone, Copy)]
-struct Ask {
+struct EpochQuery {
     current_leader_epoch: i32,
     leader_epoch: i32,
 }
 
-type Found = Result<Option<(LeaderEpoch, i64)>, ErrorCode>;
+type EpochEndResult = Result<Option<(LeaderEpoch, i64)>, ErrorCode>;
 
 pub(crate) async fn handle(
-    call: RequestContext,
+    ctx: RequestContext,
     request: OffsetForLeaderEpochRequest,
 ) -> OffsetForLeaderEpochResponse {
-    let state = call.state();
-    let mut asks = Vec::new();
+    let state = ctx.state();
+    let mut queries = Vec::new();
     let mut is_known = Vec::new();
     for topic in &request.topics {
-        let known = state.image.topic(&topic.topic);
-        for asked in &topic.partitions {
-            let known = known.filter(|topic| topic.partition(asked.partition).is_some());
-            is_known.push(known.is_some());
-            if let Some(topic) = known {
-                let id = PartitionId { topic: topic.id, index: asked.partition };
-                let current_leader_epoch = asked.current_leader_epoch;
-                asks.push((id, Ask { current_leader_epoch, leader_epoch: asked.leader_epoch }));
+        let metadata = state.image.topic(&topic.topic);
+        for requested in &topic.partitions {
+            let metadata = metadata.filter(|topic| topic.partition(requested.partition).is_some());
+            is_known.push(metadata.is_some());
+            if let Some(topic) = metadata {
+                let id = PartitionId { topic: topic.id, index: requested.partition };
+                let current_leader_epoch = requested.current_leader_epoch;
+                queries.push((
+                    id,
+                    EpochQuery { current_leader_epoch, leader_epoch: requested.leader_epoch },
+                ));
             }
         }
     }
-    let mut found = ask_owners(&call, asks, ask_here).await.into_iter();
+    let mut results = run_on_owners(&ctx, queries, lookup_on_shard).await.into_iter();
     let mut is_known = is_known.into_iter();
     let topics = request.topics.into_iter().map(|topic| {
-        let partitions = topic.partitions.iter().map(|asked| {
-            let answer = if is_known.next() == Some(true) {
-                found.next().flatten().unwrap_or(Err(ErrorCode::NotLeaderOrFollower))
+        let partitions = topic.partitions.iter().map(|requested| {
+            let result = if is_known.next() == Some(true) {
+                results.next().flatten().unwrap_or(Err(ErrorCode::NotLeaderOrFollower))
             } else {
                 Err(ErrorCode::UnknownTopicOrPartition)
             };
-            describe(asked.partition, answer)
+            describe(requested.partition, result)
         });
         let partitions = partitions.collect();
         OffsetForLeaderTopicResult { topic: topic.topic, partitions, ..Default::default() }
@@ -60,20 +63,24 @@ pub(crate) async fn handle(
 }
 
 /// Runs on the owner.
-fn ask_here(replicas: &Rc<ReplicaManager>, id: PartitionId, ask: Ask) -> Found {
-    let partition = replicas.partition(id).map_err(|missing| missing.code())?;
+fn lookup_on_shard(
+    replicas: &Rc<ReplicaManager>,
+    id: PartitionId,
+    query: EpochQuery,
+) -> EpochEndResult {
+    let partition = replicas.partition(id).map_err(|error| error.code())?;
     let partition = partition.borrow();
-    match refusal(replicas, &partition, ask.current_leader_epoch) {
+    match check_leader_read(replicas, &partition, query.current_leader_epoch) {
         Some(code) => Err(code),
-        None => Ok(partition.end_offset_for_epoch(LeaderEpoch(ask.leader_epoch))),
+        None => Ok(partition.end_offset_for_epoch(LeaderEpoch(query.leader_epoch))),
     }
 }
 
-fn describe(partition: i32, answer: Found) -> EpochEndOffset {
+fn describe(partition: i32, result: EpochEndResult) -> EpochEndOffset {
     // Undefined is -1 in both, never a default that could be taken for an epoch.
-    let (epoch, end_offset) = answer.unwrap_or(None).unwrap_or((LeaderEpoch(-1), -1));
+    let (epoch, end_offset) = result.unwrap_or(None).unwrap_or((LeaderEpoch(-1), -1));
     EpochEndOffset {
-        error_code: number(answer.err().unwrap_or(ErrorCode::None)),
+        error_code: error_number(result.err().unwrap_or(ErrorCode::None)),
         partition,
         leader_epoch: epoch.0,
         end_offset,

@@ -23,13 +23,13 @@ use wire::{ErrorCode, ProduceResponse, Str, Uuid};
 
 use super::super::context::RequestContext;
 use super::super::txn::compatible;
-use super::super::{Body, number, reject, text};
-use super::leader_hint::Leaders;
+use super::super::{Body, error_message, error_number, reject};
+use super::leader_hint::LeaderHints;
 use crate::admission::ProducedBatch;
 use crate::errors::KafkaCode;
 use crate::ids::PartitionId;
 use crate::net::Reply;
-use crate::partition::{Acks, AppendOutcome, Missing, Refused};
+use crate::partition::{Acks, AppendOutcome, AppendRejection, PartitionUnavailable};
 use crate::transactions::Writer;
 
 /// Answers name leaders from here on (KIP-951).
@@ -42,7 +42,7 @@ const ZSTD_SINCE: i16 = 7;
 /// A request's timeout is for replication. A leader that is the only in-sync replica gets at least this long for its own disk.
 const LOCAL_WRITE_TIMEOUT: Duration = Duration::from_secs(30);
 /// So many producers are awaited on one connection.
-const AWAITED_MAX: usize = 1000;
+const EARLY_REJECTIONS_MAX: usize = 1000;
 
 /// Producers of whom a batch was refused because its topic is not known here yet: id, epoch, where they write, and the
 /// sequence of that batch.
@@ -51,12 +51,12 @@ const AWAITED_MAX: usize = 1000;
 /// producer that it does not know: clients take such a success for one of the first as well (KAFKA-14359). So the log
 /// hears of it before the next one gets there, and decides: whoever led meanwhile may have taken it.
 #[derive(Default)]
-pub(crate) struct Awaited(BTreeMap<(i64, i16, Str, Uuid, i32), i32>);
+pub(crate) struct EarlyRejections(BTreeMap<(i64, i16, Str, Uuid, i32), i32>);
 
-impl Awaited {
+impl EarlyRejections {
     /// Records a batch with its destination or its error. The partition is identified as in the request.
     /// Returns the header of an earlier, rejected batch that this one would overtake.
-    fn overtaken(
+    fn track(
         &mut self,
         header: &Header,
         (name, id, index): (&str, Uuid, i32),
@@ -69,15 +69,18 @@ impl Awaited {
         let sequence = header.base_sequence;
         match target {
             Err(ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId) => {
-                if self.0.len() < AWAITED_MAX {
+                if self.0.len() < EARLY_REJECTIONS_MAX {
                     self.0.entry(producer).or_insert(sequence);
                 }
                 None
             }
             Ok(_) => {
                 // If this is one from before, its client counts anew.
-                let awaited = self.0.remove(&producer).filter(|awaited| *awaited < sequence)?;
-                Some(Header { base_sequence: awaited, ..*header })
+                let rejected_sequence = self
+                    .0
+                    .remove(&producer)
+                    .filter(|rejected_sequence| *rejected_sequence < sequence)?;
+                Some(Header { base_sequence: rejected_sequence, ..*header })
             }
             Err(_) => None,
         }
@@ -85,64 +88,67 @@ impl Awaited {
 }
 
 /// One batch on its way: who asked, and who will tell.
-struct Part {
+struct PendingPartition {
     /// As the client named it, for the answer.
     name: Str,
     id: Uuid,
     index: i32,
     /// Whether the ISR has other members than the leader.
     is_replicated: bool,
-    sent: Result<oneshot::Receiver<AppendOutcome>, (ErrorCode, Option<Str>)>,
+    submitted: Result<oneshot::Receiver<AppendOutcome>, (ErrorCode, Option<Str>)>,
 }
 
 /// Hands the batches over before it returns: those of a later request come behind them. What is left to
 /// do later is to wait and to answer.
-pub(crate) fn handle(call: RequestContext, body: Body) -> impl Future<Output = Reply> {
-    let begun = begin(&call, body);
+pub(crate) fn handle(ctx: RequestContext, body: Body) -> impl Future<Output = Reply> {
+    let started = submit(&ctx, body);
     async move {
-        match begun {
-            Ok(Begun { acks, timeout_ms, parts }) => {
+        match started {
+            Ok(PendingProduce { acks, timeout_ms, pending }) => {
                 let timeout = Duration::from_millis(u64::try_from(timeout_ms).unwrap_or(0));
-                answer(call, parts, acks, timeout).await
+                respond(ctx, pending, acks, timeout).await
             }
-            Err(reason) => reject(&call, reason).await,
+            Err(reason) => reject(&ctx, reason).await,
         }
     }
 }
 
-struct Begun {
+struct PendingProduce {
     acks: i16,
     timeout_ms: i32,
-    parts: Vec<Part>,
+    pending: Vec<PendingPartition>,
 }
 
-fn begin(call: &RequestContext, body: Body) -> Result<Begun, String> {
-    let Body { mut frame, at } = body;
-    let (acks, timeout_ms, wanted) = read(call, &frame, at)?;
-    let mut parts = Vec::with_capacity(wanted.len());
-    let (mut cut, frame_bytes) = (0, frame.len());
-    for Wanted { name, id, index, records, target, is_replicated, writer, missed } in wanted {
-        let sent = match (target, records) {
+fn submit(ctx: &RequestContext, body: Body) -> Result<PendingProduce, String> {
+    let Body { mut frame, body_start } = body;
+    let (acks, timeout_ms, batches) = parse_request(ctx, &frame, body_start)?;
+    let mut pending = Vec::with_capacity(batches.len());
+    let (mut consumed, frame_bytes) = (0, frame.len());
+    for PartitionBatch { name, id, index, records, target, is_replicated, writer, missed } in
+        batches
+    {
+        let submitted = match (target, records) {
             (Err(code), _) => Err((code, None)),
-            (Ok(_), None) => {
-                Err((ErrorCode::InvalidRecord, text(&"the request contains no record batch")))
-            }
+            (Ok(_), None) => Err((
+                ErrorCode::InvalidRecord,
+                error_message(&"the request contains no record batch"),
+            )),
             (Ok(target), Some(range)) => {
-                let _before = frame.split_to(range.start - cut);
-                let batch = storage::detached(frame.split_to(range.len()), frame_bytes);
-                cut = range.end;
+                let _skipped = frame.split_to(range.start - consumed);
+                let batch = storage::detach_from_request(frame.split_to(range.len()), frame_bytes);
+                consumed = range.end;
                 let acks = if acks == -1 { Acks::All } else { Acks::Leader };
                 let produced = ProducedBatch { batch, acks, writer, missed };
-                Ok(call.shard().admission.produce(target, produced, &call.context.validation_work))
+                Ok(ctx.shard().admission.produce(target, produced, &ctx.context.validation_work))
             }
         };
-        parts.push(Part { name, id, index, is_replicated, sent });
+        pending.push(PendingPartition { name, id, index, is_replicated, submitted });
     }
-    Ok(Begun { acks, timeout_ms, parts })
+    Ok(PendingProduce { acks, timeout_ms, pending })
 }
 
 /// A batch as the request names it.
-struct Wanted {
+struct PartitionBatch {
     name: Str,
     id: Uuid,
     index: i32,
@@ -155,18 +161,22 @@ struct Wanted {
     target: Result<PartitionId, ErrorCode>,
 }
 
-fn read(call: &RequestContext, frame: &[u8], at: usize) -> Result<(i16, i32, Vec<Wanted>), String> {
-    let request = Produce::parse(frame, at, call.version)
-        .map_err(|error| format!("cannot read ProduceRequest v{}: {error}", call.version))?;
+fn parse_request(
+    ctx: &RequestContext,
+    frame: &[u8],
+    body_start: usize,
+) -> Result<(i16, i32, Vec<PartitionBatch>), String> {
+    let request = Produce::parse(frame, body_start, ctx.version)
+        .map_err(|error| format!("cannot read ProduceRequest v{}: {error}", ctx.version))?;
     let valid_acks = matches!(request.acks, -1..=1);
-    let state = call.state();
+    let state = ctx.state();
     let may_transact = request
         .transactional_id
-        .is_none_or(|id| call.allows(Operation::Write, ResourceType::TransactionalId, id));
-    let may_write = |topic: &str| call.allows(Operation::Write, ResourceType::Topic, topic);
-    let mut awaited = call.context.awaited.borrow_mut();
+        .is_none_or(|id| ctx.allows(Operation::Write, ResourceType::TransactionalId, id));
+    let may_write = |topic: &str| ctx.allows(Operation::Write, ResourceType::Topic, topic);
+    let mut rejections = ctx.context.early_rejections.borrow_mut();
     let transactional_id = request.transactional_id.map(Str::from);
-    let wanted = request
+    let batches = request
         .partitions()
         .map(|partition| {
             let (name, id, topic) = match partition.topic {
@@ -183,7 +193,7 @@ fn read(call: &RequestContext, frame: &[u8], at: usize) -> Result<(i16, i32, Vec
                         id: header.producer_id,
                         epoch: header.producer_epoch,
                     },
-                    adds_partition: call.version >= IMPLICIT_ADD_SINCE,
+                    adds_partition: ctx.version >= IMPLICIT_ADD_SINCE,
                 })
             });
             let target = match topic {
@@ -204,7 +214,7 @@ fn read(call: &RequestContext, frame: &[u8], at: usize) -> Result<(i16, i32, Vec
                     Err(ErrorCode::UnknownTopicOrPartition)
                 }
                 Some(_)
-                    if call.version < ZSTD_SINCE
+                    if ctx.version < ZSTD_SINCE
                         && header.is_some_and(|it| it.codec() == Ok(Codec::Zstd)) =>
                 {
                     Err(ErrorCode::UnsupportedCompressionType)
@@ -212,10 +222,10 @@ fn read(call: &RequestContext, frame: &[u8], at: usize) -> Result<(i16, i32, Vec
                 Some(topic) => Ok(PartitionId { topic: topic.id, index: partition.index }),
             };
             let index = partition.index;
-            let missed = header.and_then(|it| awaited.overtaken(&it, (name, id, index), target));
+            let missed = header.and_then(|it| rejections.track(&it, (name, id, index), target));
             let is_replicated =
                 topic.and_then(|it| it.partition(index)).is_some_and(|it| it.isr.len() > 1);
-            Wanted {
+            PartitionBatch {
                 name: Str::from(name),
                 is_replicated,
                 id,
@@ -227,15 +237,20 @@ fn read(call: &RequestContext, frame: &[u8], at: usize) -> Result<(i16, i32, Vec
             }
         })
         .collect();
-    Ok((request.acks, request.timeout_ms, wanted))
+    Ok((request.acks, request.timeout_ms, batches))
 }
 
-async fn answer(call: RequestContext, parts: Vec<Part>, acks: i16, timeout: Duration) -> Reply {
-    let _waiting = call.replicas().counts().producing.enter();
+async fn respond(
+    ctx: RequestContext,
+    pending: Vec<PendingPartition>,
+    acks: i16,
+    timeout: Duration,
+) -> Reply {
+    let _waiting = ctx.replicas().counters().waiting_produces.enter();
     let mut responses: Vec<TopicProduceResponse> = Vec::new();
-    let mut leaders = Leaders::default();
+    let mut leaders = LeaderHints::default();
     let mut failure = None;
-    for Part { name, id, index, is_replicated, sent } in parts {
+    for PendingPartition { name, id, index, is_replicated, submitted } in pending {
         let mut partition = PartitionProduceResponse {
             index,
             base_offset: -1,
@@ -243,24 +258,24 @@ async fn answer(call: RequestContext, parts: Vec<Part>, acks: i16, timeout: Dura
             log_start_offset: -1,
             ..Default::default()
         };
-        match sent {
-            Ok(told) => {
+        match submitted {
+            Ok(reply_rx) => {
                 let timeout =
                     if is_replicated { timeout } else { timeout.max(LOCAL_WRITE_TIMEOUT) };
-                let deadline = (acks == -1).then_some(call.began + timeout);
-                fill(&mut partition, wait(&call, told, deadline).await);
+                let deadline = (acks == -1).then_some(ctx.received_at + timeout);
+                fill(&mut partition, wait_for_append(&ctx, reply_rx, deadline).await);
             }
             Err((code, message)) => {
-                partition.error_code = number(code);
+                partition.error_code = error_number(code);
                 partition.error_message = message;
             }
         }
         if partition.error_code != 0 {
-            partition.error_code = compatible(&call, partition.error_code);
+            partition.error_code = compatible(&ctx, partition.error_code);
             failure = ErrorCode::from_number(partition.error_code);
         }
-        if call.version >= HINTS_SINCE
-            && let Some(hint) = leaders.hint(&call, (&name, id, index), partition.error_code)
+        if ctx.version >= HINTS_SINCE
+            && let Some(hint) = leaders.hint(&ctx, (&name, id, index), partition.error_code)
         {
             partition.current_leader.leader_id = hint.leader;
             partition.current_leader.leader_epoch = hint.epoch;
@@ -278,10 +293,10 @@ async fn answer(call: RequestContext, parts: Vec<Part>, acks: i16, timeout: Dura
         }
     }
     if acks == 0 {
-        call.count(failure.map(number), Duration::ZERO);
+        ctx.record_completion(failure.map(error_number), Duration::ZERO);
         // Nobody reads an answer; a failure can only be told by ending the connection.
         return match failure {
-            None => Reply::Silent,
+            None => Reply::NoResponse,
             Some(code) => Reply::Close(format!("a Produce with acks=0 failed: {}", code.name())),
         };
     }
@@ -293,21 +308,21 @@ async fn answer(call: RequestContext, parts: Vec<Part>, acks: i16, timeout: Dura
     });
     let node_endpoints = node_endpoints.collect();
     let response = ProduceResponse { responses, node_endpoints, ..Default::default() };
-    call.respond(response)
+    ctx.respond(response)
 }
 
 /// How an append ended; `None` when the client's patience did first. The append itself goes on.
-async fn wait(
-    call: &RequestContext,
-    told: oneshot::Receiver<AppendOutcome>,
+async fn wait_for_append(
+    ctx: &RequestContext,
+    reply_rx: oneshot::Receiver<AppendOutcome>,
     deadline: Option<Duration>,
 ) -> Option<AppendOutcome> {
-    let stopping = Err(Refused::Missing(Missing::Stopping));
-    let Some(deadline) = deadline else { return Some(told.await.unwrap_or(stopping)) };
+    let stopping = Err(AppendRejection::Unavailable(PartitionUnavailable::Stopping));
+    let Some(deadline) = deadline else { return Some(reply_rx.await.unwrap_or(stopping)) };
     tokio::select! {
         biased;
-        outcome = told => Some(outcome.unwrap_or(stopping)),
-        () = async { call.node().world.clock.sleep_until(deadline).await } => None,
+        outcome = reply_rx => Some(outcome.unwrap_or(stopping)),
+        () = async { ctx.node().world.clock.sleep_until(deadline).await } => None,
     }
 }
 
@@ -318,25 +333,25 @@ fn fill(partition: &mut PartitionProduceResponse, outcome: Option<AppendOutcome>
             partition.log_append_time_ms = appended.append_time_ms;
             partition.log_start_offset = appended.log_start;
         }
-        Some(Err(refused)) => {
-            partition.error_code = number(refused.code());
-            partition.error_message = text(&refused);
-            if let Refused::Append(AppendError::Refused(error)) = &refused {
+        Some(Err(rejection)) => {
+            partition.error_code = error_number(rejection.code());
+            partition.error_message = error_message(&rejection);
+            if let AppendRejection::Append(AppendError::Rejected(error)) = &rejection {
                 partition.record_errors = record_errors(error);
             }
         }
         // Not a refusal: the batch may still be committed (KAFKA-13574 is the class of this mistake).
-        None => partition.error_code = number(ErrorCode::RequestTimedOut),
+        None => partition.error_code = error_number(ErrorCode::RequestTimedOut),
     }
 }
 
 fn record_errors(error: &AdmitError) -> Vec<BatchIndexAndErrorMessage> {
     error
-        .faults()
+        .record_errors()
         .iter()
-        .map(|fault| BatchIndexAndErrorMessage {
-            batch_index: fault.index,
-            batch_index_error_message: text(&fault.message),
+        .map(|record_error| BatchIndexAndErrorMessage {
+            batch_index: record_error.index,
+            batch_index_error_message: error_message(&record_error.message),
             ..Default::default()
         })
         .collect()

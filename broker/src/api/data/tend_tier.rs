@@ -3,129 +3,139 @@
 
 use std::rc::Rc;
 
-use engine::tier::Tier;
+use engine::tier::ManifestPointer;
 use wire::{ErrorCode, Str, TendTierRequest, TendTierResponse};
 
 use super::super::context::RequestContext;
-use super::super::number;
+use super::super::error_number;
 use crate::errors::KafkaCode;
 use crate::ids::PartitionId;
 use crate::partition::PartitionRef;
 use crate::shard::Shard;
-use crate::tier::{self, Unread, Verified};
+use crate::tier::{self, RemoteReadError, VerifyResult};
 
 const VERIFY: i8 = 0;
-const SWEEP: i8 = 1;
-const SWEEP_DELETED: i8 = 2;
-const TROUBLE: i8 = 3;
-const CACHE_TROUBLE: i8 = 4;
+const CLEAN_ORPHANS: i8 = 1;
+const CLEAN_DELETED_TOPICS: i8 = 2;
+const LAST_ERROR: i8 = 3;
+const CACHE_ERROR: i8 = 4;
 
 /// Why it was not done.
-struct Refused {
+struct OperationError {
     code: ErrorCode,
-    why: String,
+    message: String,
 }
 
-impl From<ErrorCode> for Refused {
+impl From<ErrorCode> for OperationError {
     fn from(code: ErrorCode) -> Self {
-        Self { code, why: code.text().to_owned() }
+        Self { code, message: code.text().to_owned() }
     }
 }
 
-impl From<Unread> for Refused {
-    fn from(unread: Unread) -> Self {
-        Self { code: unread.code(), why: unread.to_string() }
+impl From<RemoteReadError> for OperationError {
+    fn from(error: RemoteReadError) -> Self {
+        Self { code: error.code(), message: error.to_string() }
     }
 }
 
-pub(crate) async fn handle(call: RequestContext, request: TendTierRequest) -> TendTierResponse {
+pub(crate) async fn handle(ctx: RequestContext, request: TendTierRequest) -> TendTierResponse {
     let id = PartitionId { topic: request.topic_id, index: request.partition_index };
-    let done = match request.operation {
-        VERIFY => verify(&call, id, request.from_offset).await,
-        SWEEP => sweep(&call, id).await,
-        SWEEP_DELETED => sweep_deleted(&call).await,
-        TROUBLE => Ok(told(call.tiers().trouble())),
-        CACHE_TROUBLE => Ok(told(call.tiers().cache_trouble())),
+    let result = match request.operation {
+        VERIFY => verify(&ctx, id, request.from_offset).await,
+        CLEAN_ORPHANS => clean_orphans(&ctx, id).await,
+        CLEAN_DELETED_TOPICS => clean_deleted_topics(&ctx).await,
+        LAST_ERROR => Ok(status_response(ctx.tiers().last_error())),
+        CACHE_ERROR => Ok(status_response(ctx.tiers().disk_cache_error())),
         other => {
-            let why = format!("unknown operation {other}");
-            Err(Refused { code: ErrorCode::InvalidRequest, why })
+            let message = format!("unknown operation {other}");
+            Err(OperationError { code: ErrorCode::InvalidRequest, message })
         }
     };
-    done.unwrap_or_else(|Refused { code, why }| TendTierResponse {
-        error_code: number(code),
-        error_message: Some(Str::from(why)),
+    result.unwrap_or_else(|OperationError { code, message }| TendTierResponse {
+        error_code: error_number(code),
+        error_message: Some(Str::from(message)),
         ..Default::default()
     })
 }
 
-fn told(trouble: Option<String>) -> TendTierResponse {
-    TendTierResponse { damage: trouble.map(Str::from), ..Default::default() }
+fn status_response(error: Option<String>) -> TendTierResponse {
+    TendTierResponse { damage: error.map(Str::from), ..Default::default() }
 }
 
 async fn verify(
-    call: &RequestContext,
+    ctx: &RequestContext,
     id: PartitionId,
     from: i64,
-) -> Result<TendTierResponse, Refused> {
-    let Some(tier) = tier_of(call, id).await? else { return Ok(TendTierResponse::default()) };
-    let Some(verified) = call.tiers().verify(id, tier, from).await? else {
+) -> Result<TendTierResponse, OperationError> {
+    let Some(pointer) = manifest_pointer(ctx, id).await? else {
         return Ok(TendTierResponse::default());
     };
-    let Verified { end, bytes, damage } = verified;
+    let Some(verified) = ctx.tiers().verify(id, pointer, from).await? else {
+        return Ok(TendTierResponse::default());
+    };
+    let VerifyResult { end, bytes, damage } = verified;
     // What is wrong may be that it was replaced or let go of meanwhile: then it is to be asked for again.
-    let is_old = damage.is_some() && tier_of(call, id).await? != Some(tier);
+    let is_stale = damage.is_some() && manifest_pointer(ctx, id).await? != Some(pointer);
     Ok(TendTierResponse {
-        next_offset: if is_old { from } else { end },
+        next_offset: if is_stale { from } else { end },
         bytes: i64::try_from(bytes).unwrap_or(i64::MAX),
-        damage: damage.filter(|_| !is_old).map(Str::from),
+        damage: damage.filter(|_| !is_stale).map(Str::from),
         ..Default::default()
     })
 }
 
-async fn sweep(call: &RequestContext, id: PartitionId) -> Result<TendTierResponse, Refused> {
-    let ask = |shard: &Rc<Shard>, partition: &PartitionRef| {
+async fn clean_orphans(
+    ctx: &RequestContext,
+    id: PartitionId,
+) -> Result<TendTierResponse, OperationError> {
+    let request_cleanup = |shard: &Rc<Shard>, partition: &PartitionRef| {
         let is_tiered = partition.borrow().is_tiered();
-        is_tiered.then(|| tier::sweep_soon(&shard.remote_log, partition))
+        is_tiered.then(|| tier::request_orphan_cleanup(&shard.remote_log, partition))
     };
-    let Some(told) = led(call, id, ask).await? else { return Ok(removed(0)) };
-    match told.await {
-        Ok(Ok(count)) => Ok(removed(count)),
-        Ok(Err(why)) => Err(Refused { code: ErrorCode::KafkaStorageError, why }),
+    let Some(reply_rx) = on_leader(ctx, id, request_cleanup).await? else {
+        return Ok(cleanup_response(0));
+    };
+    match reply_rx.await {
+        Ok(Ok(count)) => Ok(cleanup_response(count)),
+        Ok(Err(message)) => Err(OperationError { code: ErrorCode::KafkaStorageError, message }),
         // Somebody else leads by now.
         Err(_) => Err(ErrorCode::NotLeaderOrFollower.into()),
     }
 }
 
-async fn sweep_deleted(call: &RequestContext) -> Result<TendTierResponse, Refused> {
-    if !call.node().leadership().is_me {
+async fn clean_deleted_topics(ctx: &RequestContext) -> Result<TendTierResponse, OperationError> {
+    if !ctx.node().leadership().is_active {
         return Err(ErrorCode::NotController.into());
     }
-    let count = call.tiers().collect_now(call.controller()).await.map_err(Unread::Bucket)?;
-    Ok(removed(count))
+    let count = ctx.tiers().collect_now(ctx.controller()).await.map_err(RemoteReadError::Bucket)?;
+    Ok(cleanup_response(count))
 }
 
-fn removed(count: usize) -> TendTierResponse {
+fn cleanup_response(count: usize) -> TendTierResponse {
     let removed = i32::try_from(count).unwrap_or(i32::MAX);
     TendTierResponse { removed, ..Default::default() }
 }
 
 /// What is in the bucket of a partition that this broker leads.
-async fn tier_of(call: &RequestContext, id: PartitionId) -> Result<Option<Tier>, Refused> {
-    led(call, id, |_, partition| partition.borrow().tier()).await
+async fn manifest_pointer(
+    ctx: &RequestContext,
+    id: PartitionId,
+) -> Result<Option<ManifestPointer>, OperationError> {
+    on_leader(ctx, id, |_, partition| partition.borrow().tier()).await
 }
 
 /// Runs `work` where the partition is, if this broker leads it.
-async fn led<T: Send + 'static>(
-    call: &RequestContext,
+async fn on_leader<T: Send + 'static>(
+    ctx: &RequestContext,
     id: PartitionId,
     work: impl FnOnce(&Rc<Shard>, &PartitionRef) -> T + Send + 'static,
-) -> Result<T, Refused> {
-    let look = move |shard: &Rc<Shard>| {
-        let partition = shard.replicas.partition(id).map_err(|missing| missing.code())?;
+) -> Result<T, OperationError> {
+    let run = move |shard: &Rc<Shard>| {
+        let partition = shard.replicas.partition(id).map_err(|error| error.code())?;
         let may_lead = shard.replicas.membership.may_lead(shard.replicas.now());
-        let leads = may_lead && partition.borrow().is_leader();
-        if leads { Ok(work(shard, &partition)) } else { Err(ErrorCode::NotLeaderOrFollower) }
+        let is_leader = may_lead && partition.borrow().is_leader();
+        if is_leader { Ok(work(shard, &partition)) } else { Err(ErrorCode::NotLeaderOrFollower) }
     };
-    let found = call.shard().on_owner(id, look).await;
-    Ok(found.unwrap_or(Err(ErrorCode::NotLeaderOrFollower))?)
+    let result = ctx.shard().on_owner(id, run).await;
+    Ok(result.unwrap_or(Err(ErrorCode::NotLeaderOrFollower))?)
 }

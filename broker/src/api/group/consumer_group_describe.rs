@@ -8,11 +8,11 @@ use super::super::context::RequestContext;
 use super::incremental::{Failure, describe_each};
 
 pub(crate) async fn handle(
-    call: RequestContext,
+    ctx: RequestContext,
     request: ConsumerGroupDescribeRequest,
 ) -> ConsumerGroupDescribeResponse {
     let results = describe_each(
-        &call,
+        &ctx,
         request.group_ids,
         request.include_authorized_operations,
         Groups::describe_consumer_group,

@@ -7,16 +7,16 @@ use super::super::context::RequestContext;
 use super::incremental::{Failure, heartbeat};
 
 pub(crate) async fn handle(
-    call: RequestContext,
+    ctx: RequestContext,
     mut request: ConsumerGroupHeartbeatRequest,
 ) -> ConsumerGroupHeartbeatResponse {
     // From version 1 on, members choose their ids (KIP-1082).
-    if call.version == 0 && request.member_epoch == 0 && request.member_id.is_empty() {
-        let random = || call.node().world.dice.next_u64("member-id");
+    if ctx.version == 0 && request.member_epoch == 0 && request.member_id.is_empty() {
+        let random = || ctx.node().world.rng.next_u64("member-id");
         request.member_id = format!("{:016x}{:016x}", random(), random()).into();
     }
     let group = request.group_id.clone();
-    let reply = heartbeat(&call, &group, |caller| ConsumerHeartbeat(request, caller));
+    let reply = heartbeat(&ctx, &group, |caller| ConsumerHeartbeat(request, caller));
     let Failure(error_code, error_message) = match reply.await {
         Ok(Ok(response)) => return response,
         Ok(Err(error)) => error.into(),

@@ -8,11 +8,11 @@ use wire::delete_groups::response::DeletableGroupResult;
 use wire::{DeleteGroupsRequest, DeleteGroupsResponse, ErrorCode, Str};
 
 use super::super::context::RequestContext;
-use super::super::number;
+use super::super::error_number;
 use crate::errors::KafkaCode;
 
 pub(crate) async fn handle(
-    call: RequestContext,
+    ctx: RequestContext,
     request: DeleteGroupsRequest,
 ) -> DeleteGroupsResponse {
     let mut results = Vec::with_capacity(request.groups_names.len());
@@ -23,13 +23,13 @@ pub(crate) async fn handle(
             continue;
         }
         let delete = DeleteGroup(Arc::from(&*group_id));
-        let code = match call.groups().request(&group_id, delete).await {
+        let code = match ctx.groups().request(&group_id, delete).await {
             Ok(Ok(())) => ErrorCode::None,
             Ok(Err(error)) => KafkaCode::code(&error),
             Err(unavailable) => unavailable.code(),
         };
         let error_message = (code != ErrorCode::None).then(|| Str::from_static(code.text()));
-        let error_code = number(code);
+        let error_code = error_number(code);
         results.push(DeletableGroupResult {
             group_id,
             error_code,

@@ -3,40 +3,40 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use engine::group::{Description, MemberDescription};
+use engine::group::{GroupDescription, MemberDescription};
 use wire::acl::ResourceType;
 use wire::describe_groups::response::{DescribedGroup, DescribedGroupMember};
 use wire::{DescribeGroupsRequest, DescribeGroupsResponse, ErrorCode, Str};
 
 use super::super::context::RequestContext;
-use super::super::number;
+use super::super::error_number;
 use crate::errors::KafkaCode;
 
 /// A group that does not exist is an error, from here on (KIP-1043); before, it is `Dead`.
 const NOT_FOUND_SINCE: i16 = 6;
 
 pub(crate) async fn handle(
-    call: RequestContext,
+    ctx: RequestContext,
     request: DescribeGroupsRequest,
 ) -> DescribeGroupsResponse {
     let mut groups = Vec::new();
     // A group that is named twice is described once: its members may take many times as much as its name.
-    let mut named = BTreeSet::new();
+    let mut seen = BTreeSet::new();
     for group_id in request.groups {
-        if !named.insert(group_id.clone()) {
+        if !seen.insert(group_id.clone()) {
             continue;
         }
-        let asked: Arc<str> = Arc::from(&*group_id);
-        let seen = call.groups().read(&group_id, move |groups| groups.describe(&asked)).await;
-        let mut described = match seen {
+        let group: Arc<str> = Arc::from(&*group_id);
+        let result = ctx.groups().read(&group_id, move |groups| groups.describe(&group)).await;
+        let mut described = match result {
             Ok(Some(description)) => describe(description),
-            Ok(None) => missing(&group_id, call.version),
+            Ok(None) => not_found(&group_id, ctx.version),
             Err(unavailable) => {
-                DescribedGroup { error_code: number(unavailable.code()), ..empty() }
+                DescribedGroup { error_code: error_number(unavailable.code()), ..empty() }
             }
         };
         if described.error_code == 0 {
-            described.authorized_operations = call.authorized_operations(
+            described.authorized_operations = ctx.authorized_operations(
                 request.include_authorized_operations,
                 ResourceType::Group,
                 &group_id,
@@ -51,19 +51,19 @@ fn empty() -> DescribedGroup {
     DescribedGroup { error_message: None, ..Default::default() }
 }
 
-fn missing(group_id: &str, version: i16) -> DescribedGroup {
+fn not_found(group_id: &str, version: i16) -> DescribedGroup {
     let dead = DescribedGroup { group_state: Str::from_static("Dead"), ..empty() };
     if version < NOT_FOUND_SINCE {
         return dead;
     }
     DescribedGroup {
-        error_code: number(ErrorCode::GroupIdNotFound),
+        error_code: error_number(ErrorCode::GroupIdNotFound),
         error_message: Some(format!("Group {group_id} not found.").into()),
         ..dead
     }
 }
 
-fn describe(description: Description) -> DescribedGroup {
+fn describe(description: GroupDescription) -> DescribedGroup {
     DescribedGroup {
         group_state: Str::from(description.state.to_string()),
         protocol_type: Str::from(&*description.protocol_type),
@@ -87,12 +87,12 @@ fn describe_member(member: MemberDescription) -> DescribedGroupMember {
 
 #[cfg(test)]
 mod tests {
-    use super::missing;
+    use super::not_found;
 
     #[test]
-    fn a_group_that_does_not_exist_is_dead_and_from_version_6_on_an_error() {
+    fn unknown_group_is_dead_and_also_an_error_from_version_6() {
         for (version, error_code, has_message) in [(0, 0, false), (5, 0, false), (6, 69, true)] {
-            let group = missing("g", version);
+            let group = not_found("g", version);
             assert_eq!((group.error_code, &*group.group_state), (error_code, "Dead"));
             assert_eq!(group.error_message.as_deref(), has_message.then_some("Group g not found."));
         }

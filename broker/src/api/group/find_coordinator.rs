@@ -6,7 +6,7 @@ use wire::find_coordinator::response::Coordinator;
 use wire::{ErrorCode, FindCoordinatorRequest, FindCoordinatorResponse, Str};
 
 use super::super::context::RequestContext;
-use super::super::number;
+use super::super::error_number;
 use super::super::topics::auto_create;
 use crate::coordinator::partition_for;
 use crate::ids::PartitionId;
@@ -19,21 +19,21 @@ const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
 
 /// Where a coordinator is.
-struct Place {
+struct CoordinatorAddress {
     node_id: i32,
     host: Str,
     port: i32,
 }
 
-type Found = Result<Place, (ErrorCode, String)>;
+type FindResult = Result<CoordinatorAddress, (ErrorCode, String)>;
 
 pub(crate) async fn handle(
-    call: RequestContext,
+    ctx: RequestContext,
     request: FindCoordinatorRequest,
 ) -> FindCoordinatorResponse {
-    if call.version < BATCHED_SINCE {
+    if ctx.version < BATCHED_SINCE {
         let Coordinator { node_id, host, port, error_code, error_message, .. } =
-            answer(request.key.clone(), find(&call, request.key_type, &request.key).await);
+            to_coordinator(request.key.clone(), find(&ctx, request.key_type, &request.key).await);
         return FindCoordinatorResponse {
             error_code,
             error_message,
@@ -45,29 +45,29 @@ pub(crate) async fn handle(
     }
     let mut coordinators = Vec::with_capacity(request.coordinator_keys.len());
     for key in request.coordinator_keys {
-        let found = find(&call, request.key_type, &key).await;
-        coordinators.push(answer(key, found));
+        let result = find(&ctx, request.key_type, &key).await;
+        coordinators.push(to_coordinator(key, result));
     }
     FindCoordinatorResponse { coordinators, error_message: None, ..Default::default() }
 }
 
-fn answer(key: Str, found: Found) -> Coordinator {
-    let (place, error_code, error_message) = match found {
-        Ok(place) => (place, 0, None),
+fn to_coordinator(key: Str, result: FindResult) -> Coordinator {
+    let (address, error_code, error_message) = match result {
+        Ok(address) => (address, 0, None),
         Err((code, message)) => {
-            let nowhere = Place { node_id: -1, host: Str::EMPTY, port: -1 };
-            (nowhere, number(code), Some(Str::from(message)))
+            let no_node = CoordinatorAddress { node_id: -1, host: Str::EMPTY, port: -1 };
+            (no_node, error_number(code), Some(Str::from(message)))
         }
     };
-    let Place { node_id, host, port } = place;
+    let CoordinatorAddress { node_id, host, port } = address;
     Coordinator { key, node_id, host, port, error_code, error_message, ..Default::default() }
 }
 
-async fn find(call: &RequestContext, key_type: i8, key: &str) -> Found {
+async fn find(ctx: &RequestContext, key_type: i8, key: &str) -> FindResult {
     match key_type {
-        GROUP => find_leader(call, CONSUMER_OFFSETS, key).await,
-        TRANSACTION if call.state().image.has_transactions() => {
-            find_leader(call, TRANSACTION_STATE, key).await
+        GROUP => find_leader(ctx, CONSUMER_OFFSETS, key).await,
+        TRANSACTION if ctx.state().image.has_transactions() => {
+            find_leader(ctx, TRANSACTION_STATE, key).await
         }
         // Not retriable, so that a producer fails at once.
         TRANSACTION => Err((
@@ -84,44 +84,44 @@ async fn find(call: &RequestContext, key_type: i8, key: &str) -> Found {
 
 /// The partition of an internal topic that stores `key`. Creates the topic if needed.
 pub(in crate::api) async fn coordinator_partition(
-    call: &RequestContext,
+    ctx: &RequestContext,
     topic: &str,
     key: &str,
 ) -> Result<PartitionId, (ErrorCode, String)> {
-    if call.state().image.topic(topic).is_none() {
-        create_topic(call, topic).await?;
+    if ctx.state().image.topic(topic).is_none() {
+        create_topic(ctx, topic).await?;
     }
-    partition_for(&call.state(), topic, key)
+    partition_for(&ctx.state(), topic, key)
         .ok_or_else(|| (ErrorCode::CoordinatorNotAvailable, format!("{topic} is being created")))
 }
 
-async fn find_leader(call: &RequestContext, topic: &str, key: &str) -> Found {
-    let id = coordinator_partition(call, topic, key).await?;
-    let unavailable = |why: &str| (ErrorCode::CoordinatorNotAvailable, why.to_owned());
-    let state = call.state();
+async fn find_leader(ctx: &RequestContext, topic: &str, key: &str) -> FindResult {
+    let id = coordinator_partition(ctx, topic, key).await?;
+    let unavailable = |reason: &str| (ErrorCode::CoordinatorNotAvailable, reason.to_owned());
+    let state = ctx.state();
     let leader = state.image.partition(topic, id.index).and_then(|partition| partition.leader);
     let broker = leader.and_then(|leader| Some((leader, state.image.broker(leader)?)));
     let (leader, broker) =
         broker.ok_or_else(|| unavailable(&format!("{topic}-{} has no leader", id.index)))?;
-    let address = call.address_of(broker);
+    let address = ctx.address_of(broker);
     let (host, port) =
         address.ok_or_else(|| unavailable("the coordinator has no listener with this name"))?;
-    Ok(Place { node_id: leader.0, host, port })
+    Ok(CoordinatorAddress { node_id: leader.0, host, port })
 }
 
 /// Creates the topic; somebody else may have done so meanwhile.
-async fn create_topic(call: &RequestContext, topic: &str) -> Result<(), (ErrorCode, String)> {
-    let created = auto_create::create(call, [topic.to_owned()]).await;
+async fn create_topic(ctx: &RequestContext, topic: &str) -> Result<(), (ErrorCode, String)> {
+    let created = auto_create::create(ctx, [topic.to_owned()]).await;
     match created.into_iter().next() {
         None => Ok(()),
-        Some((name, (code, why))) => {
+        Some((name, (code, reason))) => {
             tracing::error!(
                 topic = name,
                 code = code.name(),
-                why,
+                why = reason,
                 "cannot create an internal topic"
             );
-            Err((ErrorCode::CoordinatorNotAvailable, why))
+            Err((ErrorCode::CoordinatorNotAvailable, reason))
         }
     }
 }

@@ -6,12 +6,12 @@ use engine::group::{HeartbeatRequest as Alive, MemberRef};
 use wire::{ErrorCode, HeartbeatRequest, HeartbeatResponse};
 
 use super::super::context::RequestContext;
-use super::super::number;
+use super::super::error_number;
 use crate::coordinator::Unavailable;
 use crate::errors::KafkaCode;
 
-pub(crate) async fn handle(call: RequestContext, request: HeartbeatRequest) -> HeartbeatResponse {
-    let alive = Alive {
+pub(crate) async fn handle(ctx: RequestContext, request: HeartbeatRequest) -> HeartbeatResponse {
+    let heartbeat = Alive {
         group: Arc::from(&*request.group_id),
         member: MemberRef {
             member_id: Arc::from(&*request.member_id),
@@ -19,14 +19,15 @@ pub(crate) async fn handle(call: RequestContext, request: HeartbeatRequest) -> H
             generation: request.generation_id,
         },
     };
-    let now = call.now();
-    let heard = call.groups().read(&request.group_id, move |groups| groups.heartbeat(&alive, now));
-    let code = match heard.await {
+    let now = ctx.now();
+    let result =
+        ctx.groups().read(&request.group_id, move |groups| groups.heartbeat(&heartbeat, now));
+    let code = match result.await {
         Ok(Ok(())) => ErrorCode::None,
         Ok(Err(error)) => KafkaCode::code(&error),
         // As in Kafka: it cannot know better yet, and members that were told so would join again.
         Err(Unavailable::Loading) if !request.group_id.is_empty() => ErrorCode::None,
         Err(unavailable) => unavailable.code(),
     };
-    HeartbeatResponse { error_code: number(code), ..Default::default() }
+    HeartbeatResponse { error_code: error_number(code), ..Default::default() }
 }

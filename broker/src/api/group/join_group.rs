@@ -10,27 +10,27 @@ use wire::join_group::response::JoinGroupResponseMember;
 use wire::{ErrorCode, JoinGroupRequest, JoinGroupResponse, Str};
 
 use super::super::context::RequestContext;
-use super::super::number;
+use super::super::error_number;
 use crate::errors::KafkaCode;
 
-pub(crate) async fn handle(call: RequestContext, request: JoinGroupRequest) -> JoinGroupResponse {
-    let asked = read(&call, &request);
+pub(crate) async fn handle(ctx: RequestContext, request: JoinGroupRequest) -> JoinGroupResponse {
+    let join = to_join_request(&ctx, &request);
     // The answer may be long in coming, and nobody counts the frame any more.
     drop(request);
-    let (group, member_id) = (Arc::clone(&asked.group), Arc::clone(&asked.member_id));
-    match call.groups().request(&group, asked).await {
-        Ok(reply) => answer(reply, call.version),
-        Err(unavailable) => refused(unavailable.code(), Str::from(&*member_id), call.version),
+    let (group, member_id) = (Arc::clone(&join.group), Arc::clone(&join.member_id));
+    match ctx.groups().request(&group, join).await {
+        Ok(reply) => to_response(reply, ctx.version),
+        Err(unavailable) => error_response(unavailable.code(), Str::from(&*member_id), ctx.version),
     }
 }
 
-fn read(call: &RequestContext, request: &JoinGroupRequest) -> JoinRequest {
-    let dice = &call.node().world.dice;
-    let fresh_id =
-        u128::from(dice.next_u64("member-id")) << 64 | u128::from(dice.next_u64("member-id"));
+fn to_join_request(ctx: &RequestContext, request: &JoinGroupRequest) -> JoinRequest {
+    let rng = &ctx.node().world.rng;
+    let new_member_id =
+        u128::from(rng.next_u64("member-id")) << 64 | u128::from(rng.next_u64("member-id"));
     // Version 0 has one timeout for both.
     let rebalance_timeout_ms =
-        if call.version == 0 { request.session_timeout_ms } else { request.rebalance_timeout_ms };
+        if ctx.version == 0 { request.session_timeout_ms } else { request.rebalance_timeout_ms };
     let protocols = request.protocols.iter().map(|protocol| {
         // A copy: what a group keeps must not keep the request's frame.
         (Arc::from(&*protocol.name), Bytes::copy_from_slice(&protocol.metadata))
@@ -39,23 +39,23 @@ fn read(call: &RequestContext, request: &JoinGroupRequest) -> JoinRequest {
         group: Arc::from(&*request.group_id),
         member_id: Arc::from(&*request.member_id),
         instance_id: request.group_instance_id.as_deref().map(Arc::from),
-        client_id: Arc::from(call.client_id.as_deref().unwrap_or_default()),
-        client_host: Arc::from(java_address(call.context.peer.ip())),
+        client_id: Arc::from(ctx.client_id.as_deref().unwrap_or_default()),
+        client_host: Arc::from(java_address(ctx.context.peer.ip())),
         session_timeout_ms: request.session_timeout_ms,
         rebalance_timeout_ms,
         protocol_type: Arc::from(&*request.protocol_type),
         protocols: protocols.collect(),
-        require_member_id: call.version >= 4,
-        supports_skip_assignment: call.version >= 9,
-        fresh_id,
-        room_bytes: call.groups().memory.free(),
+        require_member_id: ctx.version >= 4,
+        supports_skip_assignment: ctx.version >= 9,
+        random_id: new_member_id,
+        available_bytes: ctx.groups().memory.free(),
     }
 }
 
-fn answer(reply: JoinReply, version: i16) -> JoinGroupResponse {
+fn to_response(reply: JoinReply, version: i16) -> JoinGroupResponse {
     let text = |text: &Arc<str>| Str::from(&**text);
     if let Some(error) = reply.error {
-        return refused(KafkaCode::code(&error), text(&reply.member_id), version);
+        return error_response(KafkaCode::code(&error), text(&reply.member_id), version);
     }
     let members = reply.members.into_iter().map(|member| JoinGroupResponseMember {
         member_id: text(&member.member_id),
@@ -75,9 +75,9 @@ fn answer(reply: JoinReply, version: i16) -> JoinGroupResponse {
     }
 }
 
-fn refused(code: ErrorCode, member_id: Str, version: i16) -> JoinGroupResponse {
+fn error_response(code: ErrorCode, member_id: Str, version: i16) -> JoinGroupResponse {
     JoinGroupResponse {
-        error_code: number(code),
+        error_code: error_number(code),
         generation_id: -1,
         protocol_type: None,
         protocol_name: protocol_name(None, version),
@@ -108,7 +108,7 @@ mod tests {
     use super::{java_address, protocol_name};
 
     #[test]
-    fn addresses_are_printed_as_java_prints_them() {
+    fn addresses_are_formatted_as_in_java() {
         for (address, printed) in [
             ("127.0.0.1", "/127.0.0.1"),
             ("::1", "/0:0:0:0:0:0:0:1"),
@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn the_protocol_is_null_only_from_version_7_on() {
+    fn protocol_name_is_nullable_from_version_7() {
         assert_eq!(protocol_name(None, 6).as_deref(), Some(""));
         assert_eq!(protocol_name(None, 7), None);
     }

@@ -3,43 +3,43 @@
 
 use std::rc::Rc;
 
-use engine::group::{Groups, Listed};
+use engine::group::{GroupListing, Groups};
 use wire::list_groups::response::ListedGroup;
 use wire::{ErrorCode, ListGroupsRequest, ListGroupsResponse, Str};
 
 use super::super::context::RequestContext;
-use super::super::number;
+use super::super::error_number;
 use crate::errors::KafkaCode;
 use crate::shard::Shard;
 
-pub(crate) async fn handle(call: RequestContext, request: ListGroupsRequest) -> ListGroupsResponse {
+pub(crate) async fn handle(ctx: RequestContext, request: ListGroupsRequest) -> ListGroupsResponse {
     let (mut groups, mut error_code) = (Vec::new(), 0);
-    for index in 0..call.shard().router.len() {
+    for index in 0..ctx.shard().router.len() {
         let list = |shard: &Rc<Shard>| {
-            let listed = shard.groups.look_at_all(Groups::list);
-            listed.map(|listed| (listed, shard.groups.has_unreadable()))
+            let listings = shard.groups.read_all(Groups::list);
+            listings.map(|listings| (listings, shard.groups.has_unreadable()))
         };
-        let listed = if index == call.replicas().index {
-            Some(list(call.shard()))
+        let listings = if index == ctx.replicas().index {
+            Some(list(ctx.shard()))
         } else {
-            call.shard().router.shard(index).call(list).await
+            ctx.shard().router.shard(index).call(list).await
         };
-        match listed {
-            Some(Ok((listed, is_incomplete))) => {
-                groups.extend(listed.into_iter().flatten());
+        match listings {
+            Some(Ok((listings, is_incomplete))) => {
+                groups.extend(listings.into_iter().flatten());
                 if is_incomplete {
-                    error_code = number(ErrorCode::KafkaStorageError);
+                    error_code = error_number(ErrorCode::KafkaStorageError);
                 }
             }
             Some(Err(unavailable)) => {
-                let error_code = number(unavailable.code());
+                let error_code = error_number(unavailable.code());
                 return ListGroupsResponse { error_code, ..Default::default() };
             }
             // A shard that has ended coordinates nothing.
             None => {}
         }
     }
-    groups.retain(|group| is_wanted(group, &request));
+    groups.retain(|group| matches_filters(group, &request));
     groups.sort_unstable_by(|a, b| a.group.cmp(&b.group));
     let groups = groups.into_iter().map(|group| ListedGroup {
         group_id: Str::from(&*group.group),
@@ -52,24 +52,24 @@ pub(crate) async fn handle(call: RequestContext, request: ListGroupsRequest) -> 
 }
 
 /// Names are compared without regard to case; no names let everything through.
-fn is_wanted(group: &Listed, request: &ListGroupsRequest) -> bool {
-    let is_among = |names: &[Str], name: &str| {
-        names.is_empty() || names.iter().any(|one| one.eq_ignore_ascii_case(name))
+fn matches_filters(group: &GroupListing, request: &ListGroupsRequest) -> bool {
+    let matches = |names: &[Str], name: &str| {
+        names.is_empty() || names.iter().any(|it| it.eq_ignore_ascii_case(name))
     };
-    is_among(&request.states_filter, &group.state.to_string())
-        && is_among(&request.types_filter, group.kind.name())
+    matches(&request.states_filter, &group.state.to_string())
+        && matches(&request.types_filter, group.kind.name())
 }
 
 #[cfg(test)]
 mod tests {
-    use engine::group::{GroupState, Listed};
+    use engine::group::{GroupListing, GroupState};
     use wire::{ListGroupsRequest, Str};
 
-    use super::is_wanted;
+    use super::matches_filters;
 
     #[test]
-    fn filters_by_state_and_type_disregard_case() {
-        let group = Listed {
+    fn state_and_type_filters_ignore_case() {
+        let group = GroupListing {
             kind: engine::group::GroupType::Classic,
             group: "g".into(),
             protocol_type: "consumer".into(),
@@ -89,7 +89,7 @@ mod tests {
                 types_filter: names(types),
                 ..Default::default()
             };
-            assert_eq!(is_wanted(&group, &request), expected, "{states:?} {types:?}");
+            assert_eq!(matches_filters(&group, &request), expected, "{states:?} {types:?}");
         }
     }
 }

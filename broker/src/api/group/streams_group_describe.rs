@@ -8,13 +8,13 @@ use super::super::context::RequestContext;
 use super::incremental::{Failure, describe_each};
 
 pub(crate) async fn handle(
-    call: RequestContext,
+    ctx: RequestContext,
     request: StreamsGroupDescribeRequest,
 ) -> StreamsGroupDescribeResponse {
     // 1 is NOT_STORED, as from a Kafka broker without a description plugin (KIP-1331).
     let topology_description_status = request.include_topology_description.into();
     let results = describe_each(
-        &call,
+        &ctx,
         request.group_ids,
         request.include_authorized_operations,
         Groups::describe_streams_group,

@@ -8,14 +8,14 @@ use super::super::context::RequestContext;
 use super::incremental::{Failure, heartbeat};
 
 pub(crate) async fn handle(
-    call: RequestContext,
+    ctx: RequestContext,
     request: StreamsGroupHeartbeatRequest,
 ) -> StreamsGroupHeartbeatResponse {
     let group = request.group_id.clone();
-    let reply = heartbeat(&call, &group, |caller| StreamsHeartbeat(request, caller));
+    let reply = heartbeat(&ctx, &group, |caller| StreamsHeartbeat(request, caller));
     let Failure(error_code, error_message) = match reply.await {
         Ok(Ok(mut reply)) => {
-            create_internal_topics(&call, &mut reply).await;
+            create_internal_topics(&ctx, &mut reply).await;
             return reply.response;
         }
         Ok(Err(error)) => error.into(),
@@ -24,19 +24,19 @@ pub(crate) async fn handle(
     StreamsGroupHeartbeatResponse { error_code, error_message, ..Default::default() }
 }
 
-async fn create_internal_topics(call: &RequestContext, reply: &mut StreamsReply) {
+async fn create_internal_topics(ctx: &RequestContext, reply: &mut StreamsReply) {
     let topics = std::mem::take(&mut reply.missing_topics);
     if topics.is_empty() {
         return;
     }
     let denied = topics
         .iter()
-        .find(|it| !call.may_create_topic(&it.name) || call.check_new_topic(it).is_err());
+        .find(|it| !ctx.may_create_topic(&it.name) || ctx.check_new_topic(it).is_err());
     let failure = match denied {
         Some(denied) => Some(format!("not authorized to create {}", denied.name)),
         None => {
-            call.audit_changes(|| topics.iter().map(|it| it.name.to_string()).collect());
-            let failed = call.shard().channel.create_as_specified(topics).await.pop_first();
+            ctx.audit_changes(|| topics.iter().map(|it| it.name.to_string()).collect());
+            let failed = ctx.shard().channel.create_as_specified(topics).await.pop_first();
             failed.map(|(name, (_, cause))| format!("cannot create {name}: {cause}"))
         }
     };

@@ -7,35 +7,35 @@ use engine::group::{MemberRef, SyncRequest};
 use wire::{ErrorCode, Str, SyncGroupRequest, SyncGroupResponse};
 
 use super::super::context::RequestContext;
-use super::super::number;
+use super::super::error_number;
 use crate::coordinator::Unavailable;
 use crate::errors::KafkaCode;
 
-pub(crate) async fn handle(call: RequestContext, request: SyncGroupRequest) -> SyncGroupResponse {
-    let refused = |code| SyncGroupResponse { error_code: number(code), ..empty() };
-    let names_protocol = request.protocol_type.is_some() && request.protocol_name.is_some();
-    if call.version >= 5 && !names_protocol {
-        return refused(ErrorCode::InconsistentGroupProtocol);
+pub(crate) async fn handle(ctx: RequestContext, request: SyncGroupRequest) -> SyncGroupResponse {
+    let error_response = |code| SyncGroupResponse { error_code: error_number(code), ..empty() };
+    let has_protocol = request.protocol_type.is_some() && request.protocol_name.is_some();
+    if ctx.version >= 5 && !has_protocol {
+        return error_response(ErrorCode::InconsistentGroupProtocol);
     }
-    let asked = read(&request);
+    let sync = to_sync_request(&request);
     // The answer may be long in coming, and nobody counts the frame any more.
     drop(request);
-    let group = Arc::clone(&asked.group);
-    match call.groups().request(&group, asked).await {
+    let group = Arc::clone(&sync.group);
+    match ctx.groups().request(&group, sync).await {
         Ok(Ok(reply)) => SyncGroupResponse {
             protocol_type: reply.protocol_type.as_deref().map(Str::from),
             protocol_name: reply.protocol_name.as_deref().map(Str::from),
             assignment: reply.assignment,
             ..empty()
         },
-        Ok(Err(error)) => refused(KafkaCode::code(&error)),
-        Err(unavailable) => refused(code(unavailable)),
+        Ok(Err(error)) => error_response(KafkaCode::code(&error)),
+        Err(unavailable) => error_response(unavailable_code(unavailable)),
     }
 }
 
 /// A coordinator that reads its log knows nothing of a rebalance that was under way: its members are to join again. At
 /// `COORDINATOR_LOAD_IN_PROGRESS` Java's consumer would not: here it takes that for fatal.
-fn code(unavailable: Unavailable) -> ErrorCode {
+fn unavailable_code(unavailable: Unavailable) -> ErrorCode {
     match unavailable {
         Unavailable::Loading => ErrorCode::RebalanceInProgress,
         other => other.code(),
@@ -46,10 +46,10 @@ fn empty() -> SyncGroupResponse {
     SyncGroupResponse { protocol_type: None, protocol_name: None, ..Default::default() }
 }
 
-fn read(request: &SyncGroupRequest) -> SyncRequest {
-    let assignments = request.assignments.iter().map(|one| {
+fn to_sync_request(request: &SyncGroupRequest) -> SyncRequest {
+    let assignments = request.assignments.iter().map(|it| {
         // A copy: what a group keeps must not keep the request's frame.
-        (Arc::from(&*one.member_id), Bytes::copy_from_slice(&one.assignment))
+        (Arc::from(&*it.member_id), Bytes::copy_from_slice(&it.assignment))
     });
     SyncRequest {
         group: Arc::from(&*request.group_id),
@@ -68,11 +68,11 @@ fn read(request: &SyncGroupRequest) -> SyncRequest {
 mod tests {
     use wire::ErrorCode;
 
-    use super::{Unavailable, code};
+    use super::{Unavailable, unavailable_code};
 
     #[test]
-    fn a_coordinator_that_loads_has_members_join_again() {
-        assert_eq!(code(Unavailable::Loading), ErrorCode::RebalanceInProgress);
-        assert_eq!(code(Unavailable::NotCoordinator), ErrorCode::NotCoordinator);
+    fn loading_coordinator_makes_members_rejoin() {
+        assert_eq!(unavailable_code(Unavailable::Loading), ErrorCode::RebalanceInProgress);
+        assert_eq!(unavailable_code(Unavailable::NotCoordinator), ErrorCode::NotCoordinator);
     }
 }

@@ -4,95 +4,99 @@
 use std::sync::Arc;
 
 use engine::metadata::Controller;
-use engine::metadata::balance::{Hold, Plan};
+use engine::metadata::balance::{BalanceBlocker, Plan};
 use engine::{BrokerId, TopicId};
 use wire::balance_cluster::response::{BrokerShare, PlannedLeader, PlannedMove};
 use wire::{BalanceClusterRequest, BalanceClusterResponse, ErrorCode, Str};
 use world::tasks::{Pool, blocking};
 
 use super::super::context::RequestContext;
-use super::super::{number, text};
+use super::super::{error_message, error_number};
 use crate::controller::partition_sizes;
 use crate::errors::KafkaCode;
 use crate::metadata::State;
 
 /// What a request is for, as its number says.
-const TELL: i8 = 0;
-const BEGIN: i8 = 1;
-const END: i8 = 2;
+const DESCRIBE: i8 = 0;
+const START: i8 = 1;
+const STOP: i8 = 2;
 
 /// Moves that one answer tells; the rest is planned when these are done.
 const MOVES_MAX: usize = 10_000;
 
 pub(crate) async fn handle(
-    call: RequestContext,
+    ctx: RequestContext,
     request: BalanceClusterRequest,
 ) -> BalanceClusterResponse {
-    let refused = |code: ErrorCode, why: &dyn std::fmt::Display| BalanceClusterResponse {
-        error_code: number(code),
-        error_message: text(&why),
+    let error_response = |code: ErrorCode, reason: &dyn std::fmt::Display| BalanceClusterResponse {
+        error_code: error_number(code),
+        error_message: error_message(&reason),
         ..Default::default()
     };
-    let is_asked = match request.operation {
-        TELL => None,
-        BEGIN => Some(true),
-        END => Some(false),
+    let is_requested = match request.operation {
+        DESCRIBE => None,
+        START => Some(true),
+        STOP => Some(false),
         other => {
-            let why = format!("unknown operation {other}");
-            return refused(ErrorCode::InvalidRequest, &why);
+            let reason = format!("unknown operation {other}");
+            return error_response(ErrorCode::InvalidRequest, &reason);
         }
     };
-    if let Some(is_asked) = is_asked {
-        match call.controller().control.decide(move |c| c.ask_for_balance(is_asked)).await {
+    if let Some(is_requested) = is_requested {
+        match ctx.controller().control.decide(move |c| c.request_balance(is_requested)).await {
             Ok(Ok(())) => {}
-            Ok(Err(too_low)) => return refused(too_low.code(), &too_low),
-            Err(error) => return refused(error.code(), &error),
+            Ok(Err(error)) => return error_response(error.code(), &error),
+            Err(error) => return error_response(error.code(), &error),
         }
     }
-    let sizes = partition_sizes(call.controller(), &call.replicas().router).await;
-    let state = call.node().state();
-    let planned_from = Arc::clone(&state);
+    let sizes = partition_sizes(ctx.controller(), &ctx.replicas().router).await;
+    let state = ctx.node().state();
+    let snapshot = Arc::clone(&state);
     // A plan for thousands of partitions takes longer than others should wait.
     let plan = move || {
-        let State { image, settings, .. } = &*planned_from;
+        let State { image, settings, .. } = &*snapshot;
         let controller = Controller { image, settings };
-        (controller.plan_balance(&sizes, MOVES_MAX), controller.balance_hold())
+        (controller.plan_balance(&sizes, MOVES_MAX), controller.balance_blocker())
     };
-    let (plan, hold) = blocking(&*call.node().world.tasks, Pool::Files, plan).await;
-    tell(&state, &plan, hold)
+    let (plan, blocker) = blocking(&*ctx.node().world.tasks, Pool::Files, plan).await;
+    to_response(&state, &plan, blocker)
 }
 
-fn tell(state: &State, plan: &Plan, hold: Option<Hold>) -> BalanceClusterResponse {
+fn to_response(
+    state: &State,
+    plan: &Plan,
+    blocker: Option<BalanceBlocker>,
+) -> BalanceClusterResponse {
     let name = |id: TopicId| state.image.topic_by_id(id).map_or("", |topic| &*topic.name);
-    let moves = plan.moves.iter().flatten().map(|one| PlannedMove {
-        topic: Str::from(name(one.topic_id)),
-        partition: one.index,
-        from: one.from.0,
-        to: one.to.0,
-        bytes: bytes(one.bytes),
+    let moves = plan.moves.iter().flatten().map(|it| PlannedMove {
+        topic: Str::from(name(it.topic_id)),
+        partition: it.index,
+        from: it.from.0,
+        to: it.to.0,
+        bytes: bytes(it.bytes),
         ..Default::default()
     });
-    let leaders = plan.leaders.iter().map(|one| PlannedLeader {
-        topic: Str::from(name(one.topic_id)),
-        partition: one.index,
-        from: one.from.0,
-        to: one.replicas.first().map_or(-1, |BrokerId(id)| *id),
+    let leaders = plan.leaders.iter().map(|it| PlannedLeader {
+        topic: Str::from(name(it.topic_id)),
+        partition: it.index,
+        from: it.from.0,
+        to: it.replicas.first().map_or(-1, |BrokerId(id)| *id),
         ..Default::default()
     });
-    let brokers = plan.shares.iter().map(|(id, (now, then))| BrokerShare {
+    let brokers = plan.usage.iter().map(|(id, (current, planned))| BrokerShare {
         broker_id: id.0,
-        replicas: count(now.replicas),
-        replicas_then: count(then.replicas),
-        bytes: bytes(now.bytes),
-        bytes_then: bytes(then.bytes),
-        preferred: count(now.preferred),
-        preferred_then: count(then.preferred),
+        replicas: count(current.replicas),
+        replicas_then: count(planned.replicas),
+        bytes: bytes(current.bytes),
+        bytes_then: bytes(planned.bytes),
+        preferred: count(current.preferred),
+        preferred_then: count(planned.preferred),
         ..Default::default()
     });
     BalanceClusterResponse {
         error_message: None,
-        is_running: state.image.is_balance_asked() || state.settings.broker.balance_enable,
-        hold: hold.map(|hold| Str::from(hold.to_string())),
+        is_running: state.image.is_balance_requested() || state.settings.broker.balance_enable,
+        hold: blocker.map(|blocker| Str::from(blocker.to_string())),
         moving: count(state.image.reassignments().count()),
         moves: moves.collect(),
         leaders: leaders.collect(),
@@ -101,10 +105,10 @@ fn tell(state: &State, plan: &Plan, hold: Option<Hold>) -> BalanceClusterRespons
     }
 }
 
-fn count(of: usize) -> i32 {
-    i32::try_from(of).unwrap_or(i32::MAX)
+fn count(value: usize) -> i32 {
+    i32::try_from(value).unwrap_or(i32::MAX)
 }
 
-fn bytes(of: u64) -> i64 {
-    i64::try_from(of).unwrap_or(i64::MAX)
+fn bytes(value: u64) -> i64 {
+    i64::try_from(value).unwrap_or(i64::MAX)
 }

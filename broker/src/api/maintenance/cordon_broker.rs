@@ -4,27 +4,27 @@ use engine::BrokerId;
 use wire::{CordonBrokerRequest, CordonBrokerResponse, ErrorCode, Str};
 
 use super::super::context::RequestContext;
-use super::super::number;
+use super::super::error_number;
 use crate::errors::KafkaCode;
 
 pub(crate) async fn handle(
-    call: RequestContext,
+    ctx: RequestContext,
     request: CordonBrokerRequest,
 ) -> CordonBrokerResponse {
     let (id, is_cordoned) = (BrokerId(request.broker_id), request.is_cordoned);
-    let decided = call.controller().control.decide(move |controller| {
+    let decision = ctx.controller().control.decide(move |controller| {
         // It holds for whichever process of the broker there is.
         let epoch = controller.image.broker(id).map_or(-1, |broker| broker.epoch);
         controller.cordon_broker(id, epoch, is_cordoned)
     });
-    let refused = |code: ErrorCode, why: String| CordonBrokerResponse {
-        error_code: number(code),
-        error_message: Some(Str::from(why)),
+    let error_response = |code: ErrorCode, reason: String| CordonBrokerResponse {
+        error_code: error_number(code),
+        error_message: Some(Str::from(reason)),
         ..Default::default()
     };
-    match decided.await {
+    match decision.await {
         Ok(Ok(())) => CordonBrokerResponse { error_message: None, ..Default::default() },
-        Ok(Err(error)) => refused(error.code(), format!("broker {id} is not registered")),
-        Err(error) => refused(error.code(), error.to_string()),
+        Ok(Err(error)) => error_response(error.code(), format!("broker {id} is not registered")),
+        Err(error) => error_response(error.code(), error.to_string()),
     }
 }

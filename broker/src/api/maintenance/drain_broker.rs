@@ -6,17 +6,17 @@ use engine::metadata::{Drain, DrainBrokerError};
 use wire::{DrainBrokerRequest, DrainBrokerResponse, ErrorCode, Str};
 
 use super::super::context::RequestContext;
-use super::super::number;
+use super::super::error_number;
 use crate::errors::KafkaCode;
 
 pub(crate) async fn handle(
-    call: RequestContext,
+    ctx: RequestContext,
     request: DrainBrokerRequest,
 ) -> DrainBrokerResponse {
     let id = BrokerId(request.broker_id);
-    let refused = |code: ErrorCode, why: String| DrainBrokerResponse {
-        error_code: number(code),
-        error_message: Some(Str::from(why)),
+    let error_response = |code: ErrorCode, reason: String| DrainBrokerResponse {
+        error_code: error_number(code),
+        error_message: Some(Str::from(reason)),
         ..Default::default()
     };
     let drain = match request.mode {
@@ -24,16 +24,19 @@ pub(crate) async fn handle(
         1 => Some(Drain::Leadership),
         2 => Some(Drain::All),
         other => {
-            return refused(ErrorCode::InvalidRequest, format!("unknown drain mode {other}"));
+            return error_response(
+                ErrorCode::InvalidRequest,
+                format!("unknown drain mode {other}"),
+            );
         }
     };
-    let decided = call.controller().control.decide(move |c| c.drain_broker(id, drain));
-    match decided.await {
+    let decision = ctx.controller().control.decide(move |c| c.drain_broker(id, drain));
+    match decision.await {
         Ok(Ok(())) => DrainBrokerResponse { error_message: None, ..Default::default() },
         Ok(Err(DrainBrokerError::Unknown(unknown))) => {
-            refused(unknown.code(), format!("broker {id} is not registered"))
+            error_response(unknown.code(), format!("broker {id} is not registered"))
         }
-        Ok(Err(error)) => refused(error.code(), error.to_string()),
-        Err(error) => refused(error.code(), error.to_string()),
+        Ok(Err(error)) => error_response(error.code(), error.to_string()),
+        Err(error) => error_response(error.code(), error.to_string()),
     }
 }

@@ -8,48 +8,52 @@ use engine::metadata::Decision;
 use wire::{ErrorCode, ForgetBrokerRequest, ForgetBrokerResponse, Str};
 
 use super::super::context::RequestContext;
-use super::super::number;
+use super::super::error_number;
 use crate::controller::ActiveController;
 use crate::errors::KafkaCode;
 use crate::quorum::{VoterChange, VoterError, VoterProgress};
 
 pub(crate) async fn handle(
-    call: RequestContext,
+    ctx: RequestContext,
     request: ForgetBrokerRequest,
 ) -> ForgetBrokerResponse {
     let id = BrokerId(request.broker_id);
     let epoch = Some(request.expected_epoch).filter(|epoch| *epoch >= 0);
-    let refused = |code: ErrorCode, why: String| ForgetBrokerResponse {
-        error_code: number(code),
-        error_message: Some(Str::from(why)),
+    let error_response = |code: ErrorCode, reason: String| ForgetBrokerResponse {
+        error_code: error_number(code),
+        error_message: Some(Str::from(reason)),
         ..Default::default()
     };
-    let control = &call.controller().control;
-    let may = control.decide(move |controller| Decision {
+    let control = &ctx.controller().control;
+    let dry_run = control.decide(move |controller| Decision {
         records: Vec::new(),
         reply: controller.forget_broker(id, epoch).reply,
     });
-    match may.await {
+    match dry_run.await {
         Ok(Ok(())) => {}
-        Ok(Err(error)) => return refused(error.code(), error.to_string()),
-        Err(error) => return refused(error.code(), error.to_string()),
+        Ok(Err(error)) => return error_response(error.code(), error.to_string()),
+        Err(error) => return error_response(error.code(), error.to_string()),
     }
-    if let Err(error) = take_vote(call.controller(), id).await {
-        return refused(error.code(), error.to_string());
+    if let Err(error) = remove_voter(ctx.controller(), id).await {
+        return error_response(error.code(), error.to_string());
     }
     match control.decide(move |controller| controller.forget_broker(id, epoch)).await {
         Ok(Ok(())) => ForgetBrokerResponse { error_message: None, ..Default::default() },
-        Ok(Err(error)) => refused(error.code(), error.to_string()),
-        Err(error) => refused(error.code(), error.to_string()),
+        Ok(Err(error)) => error_response(error.code(), error.to_string()),
+        Err(error) => error_response(error.code(), error.to_string()),
     }
 }
 
 /// A broker that never comes back would count among those of whom there must be a majority.
-async fn take_vote(active: &Arc<ActiveController>, node: BrokerId) -> Result<(), VoterError> {
-    let voters = active.quorum.progress().await.map(|progress| progress.voters).unwrap_or_default();
+async fn remove_voter(
+    controller: &Arc<ActiveController>,
+    node: BrokerId,
+) -> Result<(), VoterError> {
+    let voters =
+        controller.quorum.progress().await.map(|progress| progress.voters).unwrap_or_default();
     match voters.into_iter().find(|voter| voter.id == node) {
         Some(VoterProgress { directory, .. }) => {
-            active.quorum.change(VoterChange::Remove { node, directory }).await
+            controller.quorum.change_voters(VoterChange::Remove { node, directory }).await
         }
         None => Ok(()),
     }

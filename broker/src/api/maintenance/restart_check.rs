@@ -1,52 +1,52 @@
 //! Answers ApiKey 10003, RestartCheck: what would follow if brokers were restarted now.
 
-use engine::metadata::{Decision, Harm, RestartCheck};
+use engine::metadata::{Decision, RestartCheck, RestartImpact};
 use engine::{BrokerId, TopicPartition};
 use wire::restart_check::response::{Harm as HarmTold, HarmedTopic};
 use wire::{ErrorCode, RestartCheckRequest, RestartCheckResponse};
 
 use super::super::context::RequestContext;
 use super::super::topics::by_topic;
-use super::super::{number, text};
+use super::super::{error_message, error_number};
 use crate::controller::voters;
 use crate::errors::KafkaCode;
 
 pub(crate) async fn handle(
-    call: RequestContext,
+    ctx: RequestContext,
     request: RestartCheckRequest,
 ) -> RestartCheckResponse {
-    let voters = voters(call.controller()).await;
-    let asked = request.broker_ids.iter().copied().map(BrokerId).collect();
-    let decided = call.controller().control.decide(move |controller| Decision {
+    let voters = voters(ctx.controller()).await;
+    let broker_ids = request.broker_ids.iter().copied().map(BrokerId).collect();
+    let decision = ctx.controller().control.decide(move |controller| Decision {
         records: Vec::new(),
-        reply: controller.restart_check(&asked, &voters),
+        reply: controller.restart_check(&broker_ids, &voters),
     });
-    let refused = |code: ErrorCode, why: &dyn std::fmt::Display| RestartCheckResponse {
-        error_code: number(code),
-        error_message: text(&why),
+    let error_response = |code: ErrorCode, reason: &dyn std::fmt::Display| RestartCheckResponse {
+        error_code: error_number(code),
+        error_message: error_message(&reason),
         ..Default::default()
     };
-    match decided.await {
-        Ok(Ok(check)) => answer(check),
+    match decision.await {
+        Ok(Ok(check)) => to_response(check),
         Ok(Err(unknown)) => {
-            refused(unknown.code(), &format_args!("broker {} is not registered", unknown.id))
+            error_response(unknown.code(), &format_args!("broker {} is not registered", unknown.id))
         }
-        Err(error) => refused(error.code(), &error),
+        Err(error) => error_response(error.code(), &error),
     }
 }
 
-fn answer(check: RestartCheck) -> RestartCheckResponse {
+fn to_response(check: RestartCheck) -> RestartCheckResponse {
     let is_ok = check.is_ok();
-    let mut harms = told(check.harm, false);
-    harms.extend(told(check.accepted, true));
-    RestartCheckResponse { error_message: None, is_ok, harms, ..Default::default() }
+    let mut impacts = describe_impact(check.impact, false);
+    impacts.extend(describe_impact(check.accepted, true));
+    RestartCheckResponse { error_message: None, is_ok, harms: impacts, ..Default::default() }
 }
 
-fn told(harm: Harm, is_accepted: bool) -> Vec<HarmTold> {
-    let Harm { data_loss, unavailable, under_min_isr, loses_quorum } = harm;
+fn describe_impact(impact: RestartImpact, is_accepted: bool) -> Vec<HarmTold> {
+    let RestartImpact { data_loss, unavailable, under_min_isr, loses_quorum } = impact;
     let lists = [(0, data_loss), (1, unavailable), (2, under_min_isr)];
     let lists = lists.into_iter().filter(|(_, list)| !list.is_empty());
-    let mut told: Vec<HarmTold> = lists
+    let mut impacts: Vec<HarmTold> = lists
         .map(|(kind, list)| HarmTold {
             kind,
             is_accepted,
@@ -55,14 +55,14 @@ fn told(harm: Harm, is_accepted: bool) -> Vec<HarmTold> {
         })
         .collect();
     if loses_quorum {
-        told.push(HarmTold { kind: 3, is_accepted, ..Default::default() });
+        impacts.push(HarmTold { kind: 3, is_accepted, ..Default::default() });
     }
-    told
+    impacts
 }
 
 fn topics(partitions: Vec<TopicPartition>) -> Vec<HarmedTopic> {
-    let named = partitions.into_iter().map(|it| ((it.topic.to_string(), it.partition), ()));
-    let topics = by_topic(named).into_iter().map(|(name, partitions)| HarmedTopic {
+    let keyed = partitions.into_iter().map(|it| ((it.topic.to_string(), it.partition), ()));
+    let topics = by_topic(keyed).into_iter().map(|(name, partitions)| HarmedTopic {
         name,
         partitions: partitions.into_iter().map(|(index, ())| index).collect(),
         ..Default::default()

@@ -8,23 +8,23 @@ use wire::validate_config::response::ConfigProblem;
 use wire::{ErrorCode, Str, ValidateConfigRequest, ValidateConfigResponse};
 
 use super::super::context::RequestContext;
-use super::super::number;
+use super::super::error_number;
 
 pub(crate) async fn handle(
-    call: RequestContext,
+    ctx: RequestContext,
     request: ValidateConfigRequest,
 ) -> ValidateConfigResponse {
     let configs = request.configs.iter();
     let configs: Properties =
-        configs.map(|one| (one.name.to_string(), one.value.to_string())).collect();
+        configs.map(|it| (it.name.to_string(), it.value.to_string())).collect();
     let problems: BTreeMap<String, String> = match request.resource_type {
-        Resource::TOPIC => call.state().settings.problems_of_topic(&configs),
-        Resource::BROKER => config::problems_of_broker(&configs),
+        Resource::TOPIC => ctx.state().settings.topic_config_errors(&configs),
+        Resource::BROKER => config::broker_config_errors(&configs),
         other => {
-            let why = format!("cannot validate settings of resource type {other}");
+            let reason = format!("cannot validate settings of resource type {other}");
             return ValidateConfigResponse {
-                error_code: number(ErrorCode::InvalidRequest),
-                error_message: Some(Str::from(why)),
+                error_code: error_number(ErrorCode::InvalidRequest),
+                error_message: Some(Str::from(reason)),
                 ..Default::default()
             };
         }

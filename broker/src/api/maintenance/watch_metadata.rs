@@ -9,7 +9,7 @@ use engine::metadata::{Image, Resource, Subject};
 use wire::watch_metadata::response::ChangedResource;
 use wire::{Str, WatchMetadataRequest, WatchMetadataResponse};
 
-use super::super::cluster::fetch_metadata::newer_than;
+use super::super::cluster::fetch_metadata::wait_for_newer_version;
 use super::super::context::RequestContext;
 use crate::metadata::decode_records;
 
@@ -20,35 +20,37 @@ const BYTES_MAX: usize = 1 << 20;
 const CLUSTER: i8 = 0;
 
 pub(crate) async fn handle(
-    call: RequestContext,
+    ctx: RequestContext,
     request: WatchMetadataRequest,
 ) -> WatchMetadataResponse {
-    let known = u64::try_from(request.version).unwrap_or(0);
-    newer_than(call.node(), known, request.max_wait_ms).await;
-    let state = call.node().state();
-    let answer = |version: u64| WatchMetadataResponse {
+    let known_version = u64::try_from(request.version).unwrap_or(0);
+    wait_for_newer_version(ctx.node(), known_version, request.max_wait_ms).await;
+    let state = ctx.node().state();
+    let response = |version: u64| WatchMetadataResponse {
         version: i64::try_from(version).unwrap_or(i64::MAX),
         ..Default::default()
     };
-    if state.version <= known {
-        return answer(known);
+    if state.version <= known_version {
+        return response(known_version);
     }
-    let whole = || WatchMetadataResponse { is_whole: true, ..answer(state.version) };
-    let Some(entries) = call.node().recent.behind(known, BYTES_MAX).filter(|_| known > 0) else {
-        return whole();
+    let full_resync = || WatchMetadataResponse { is_whole: true, ..response(state.version) };
+    let Some(entries) =
+        ctx.node().recent.entries_after(known_version, BYTES_MAX).filter(|_| known_version > 0)
+    else {
+        return full_resync();
     };
     let mut subjects = BTreeSet::new();
-    let mut last = known;
+    let mut last_version = known_version;
     for (version, records) in entries {
-        let Ok(records) = decode_records(&records) else { return whole() };
+        let Ok(records) = decode_records(&records) else { return full_resync() };
         subjects.extend(records.iter().filter_map(engine::metadata::Record::subject));
-        last = version;
+        last_version = version;
     }
-    let changed = subjects.into_iter().map(|subject| told(&state.image, subject));
-    WatchMetadataResponse { changed: changed.collect(), ..answer(last) }
+    let changed = subjects.into_iter().map(|subject| changed_resource(&state.image, subject));
+    WatchMetadataResponse { changed: changed.collect(), ..response(last_version) }
 }
 
-fn told(image: &Image, subject: Subject) -> ChangedResource {
+fn changed_resource(image: &Image, subject: Subject) -> ChangedResource {
     match subject {
         Subject::Cluster => ChangedResource { r#type: CLUSTER, ..Default::default() },
         Subject::Broker(id) => {

@@ -10,7 +10,7 @@ use std::time::Duration;
 use super::context::RequestContext;
 
 /// How long replicas may take to have an offset (`offsets.commit.timeout.ms`).
-pub(super) fn commit_timeout(call: &RequestContext) -> Duration {
-    let limit = call.state().settings.broker.offsets_commit_timeout_ms;
-    Duration::from_millis(u64::from(limit.unsigned_abs()))
+pub(super) fn commit_timeout(ctx: &RequestContext) -> Duration {
+    let timeout_ms = ctx.state().settings.broker.offsets_commit_timeout_ms;
+    Duration::from_millis(u64::from(timeout_ms.unsigned_abs()))
 }

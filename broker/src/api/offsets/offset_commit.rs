@@ -10,10 +10,10 @@ use wire::offset_commit::request::{OffsetCommitRequestPartition, OffsetCommitReq
 use wire::offset_commit::response::{OffsetCommitResponsePartition, OffsetCommitResponseTopic};
 use wire::{ErrorCode, OffsetCommitRequest, OffsetCommitResponse};
 
-use super::super::context::{RequestContext, topic_by};
-use super::super::number;
+use super::super::context::{RequestContext, topic_by_name_or_id};
+use super::super::error_number;
 use super::commit_timeout;
-use crate::coordinator::within;
+use crate::coordinator::with_timeout;
 use crate::errors::KafkaCode;
 use crate::metadata::State;
 
@@ -23,35 +23,40 @@ const IDS_SINCE: i16 = 10;
 const GROUP_NOT_FOUND_SINCE: i16 = 9;
 
 pub(crate) async fn handle(
-    call: RequestContext,
+    ctx: RequestContext,
     request: OffsetCommitRequest,
 ) -> OffsetCommitResponse {
-    let state = call.state();
+    let state = ctx.state();
     let mut offsets = Vec::new();
-    let mut refused = Vec::new();
+    let mut rejections = Vec::new();
     for topic in &request.topics {
-        let known = find(&state, topic, call.version);
+        let metadata = find_topic(&state, topic, ctx.version);
         for partition in &topic.partitions {
-            let checked = known.and_then(|known| {
+            let checked = metadata.and_then(|metadata| {
                 let index = partition.partition_index;
-                known.partition(index).map(|_| known).ok_or(ErrorCode::UnknownTopicOrPartition)
+                metadata
+                    .partition(index)
+                    .map(|_| metadata)
+                    .ok_or(ErrorCode::UnknownTopicOrPartition)
             });
-            refused.push(checked.map(|known| offsets.push(offset(known, partition))).err());
+            rejections.push(
+                checked.map(|metadata| offsets.push(to_offset_commit(metadata, partition))).err(),
+            );
         }
     }
-    let told =
-        if offsets.is_empty() { Ok(Vec::new()) } else { commit(&call, &request, offsets).await };
-    let mut codes = match told {
+    let result =
+        if offsets.is_empty() { Ok(Vec::new()) } else { commit(&ctx, &request, offsets).await };
+    let mut codes = match result {
         Ok(codes) => codes.into_iter(),
-        Err(code) => vec![code; refused.len()].into_iter(),
+        Err(code) => vec![code; rejections.len()].into_iter(),
     };
-    let mut refused = refused.into_iter();
+    let mut rejections = rejections.into_iter();
     let topics = request.topics.iter().map(|topic| {
         let partitions = topic.partitions.iter().map(|partition| {
-            let code = refused.next().flatten().or_else(|| codes.next());
+            let code = rejections.next().flatten().or_else(|| codes.next());
             OffsetCommitResponsePartition {
                 partition_index: partition.partition_index,
-                error_code: number(code.unwrap_or(ErrorCode::UnknownServerError)),
+                error_code: error_number(code.unwrap_or(ErrorCode::UnknownServerError)),
                 ..Default::default()
             }
         });
@@ -65,7 +70,7 @@ pub(crate) async fn handle(
     OffsetCommitResponse { topics: topics.collect(), ..Default::default() }
 }
 
-fn find<'s>(
+fn find_topic<'s>(
     state: &'s State,
     topic: &OffsetCommitRequestTopic,
     version: i16,
@@ -73,23 +78,24 @@ fn find<'s>(
     if version >= IDS_SINCE {
         state.image.topic_by_id(topic.topic_id).ok_or(ErrorCode::UnknownTopicId)
     } else {
-        topic_by(state, &topic.name, topic.topic_id).ok_or(ErrorCode::UnknownTopicOrPartition)
+        topic_by_name_or_id(state, &topic.name, topic.topic_id)
+            .ok_or(ErrorCode::UnknownTopicOrPartition)
     }
 }
 
-fn offset(topic: &Topic, asked: &OffsetCommitRequestPartition) -> OffsetToCommit {
+fn to_offset_commit(topic: &Topic, requested: &OffsetCommitRequestPartition) -> OffsetToCommit {
     OffsetToCommit {
-        partition: TopicPartition::new(Arc::clone(&topic.name), asked.partition_index),
+        partition: TopicPartition::new(Arc::clone(&topic.name), requested.partition_index),
         topic_id: topic.id,
-        offset: asked.committed_offset,
-        leader_epoch: asked.committed_leader_epoch,
-        metadata: Arc::from(asked.committed_metadata.as_deref().unwrap_or_default()),
+        offset: requested.committed_offset,
+        leader_epoch: requested.committed_leader_epoch,
+        metadata: Arc::from(requested.committed_metadata.as_deref().unwrap_or_default()),
     }
 }
 
 /// A code for each offset, in their order; or one for all.
 async fn commit(
-    call: &RequestContext,
+    ctx: &RequestContext,
     request: &OffsetCommitRequest,
     offsets: Vec<OffsetToCommit>,
 ) -> Result<Vec<ErrorCode>, ErrorCode> {
@@ -103,16 +109,16 @@ async fn commit(
         retention_ms: (request.retention_time_ms != -1).then_some(request.retention_time_ms),
         offsets,
     };
-    let asked = call.groups().request(&request.group_id, commit);
-    match within(&*call.node().world.clock, commit_timeout(call), asked).await {
+    let reply = ctx.groups().request(&request.group_id, commit);
+    match with_timeout(&*ctx.node().world.clock, commit_timeout(ctx), reply).await {
         Ok(CommitReply { partitions }) => {
-            Ok(partitions.into_iter().map(|(_, error)| code(error, call.version)).collect())
+            Ok(partitions.into_iter().map(|(_, error)| error_code(error, ctx.version)).collect())
         }
         Err(unavailable) => Err(unavailable.code()),
     }
 }
 
-fn code(error: Option<GroupError>, version: i16) -> ErrorCode {
+fn error_code(error: Option<GroupError>, version: i16) -> ErrorCode {
     match error {
         None => ErrorCode::None,
         Some(GroupError::GroupIdNotFound) if version < GROUP_NOT_FOUND_SINCE => {
@@ -127,13 +133,13 @@ mod tests {
     use engine::group::GroupError;
     use wire::ErrorCode;
 
-    use super::code;
+    use super::error_code;
 
     #[test]
-    fn a_group_that_does_not_exist_is_an_illegal_generation_before_version_9() {
+    fn unknown_group_is_illegal_generation_before_version_9() {
         let error = Some(GroupError::GroupIdNotFound);
-        assert_eq!(code(error, 8), ErrorCode::IllegalGeneration);
-        assert_eq!(code(error, 9), ErrorCode::GroupIdNotFound);
-        assert_eq!(code(None, 2), ErrorCode::None);
+        assert_eq!(error_code(error, 8), ErrorCode::IllegalGeneration);
+        assert_eq!(error_code(error, 9), ErrorCode::GroupIdNotFound);
+        assert_eq!(error_code(None, 2), ErrorCode::None);
     }
 }

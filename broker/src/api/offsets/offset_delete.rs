@@ -8,30 +8,30 @@ use wire::offset_delete::response::{OffsetDeleteResponsePartition, OffsetDeleteR
 use wire::{ErrorCode, OffsetDeleteRequest, OffsetDeleteResponse};
 
 use super::super::context::RequestContext;
-use super::super::number;
+use super::super::error_number;
 use crate::errors::KafkaCode;
 
 pub(crate) async fn handle(
-    call: RequestContext,
+    ctx: RequestContext,
     request: OffsetDeleteRequest,
 ) -> OffsetDeleteResponse {
-    let state = call.state();
+    let state = ctx.state();
     let mut partitions = Vec::new();
     let mut is_known = Vec::new();
     for topic in &request.topics {
-        let known = state.image.topic(&topic.name);
+        let metadata = state.image.topic(&topic.name);
         for partition in &topic.partitions {
             let index = partition.partition_index;
-            let found = known.filter(|topic| topic.partition(index).is_some());
-            is_known.push(found.is_some());
+            let existing = metadata.filter(|topic| topic.partition(index).is_some());
+            is_known.push(existing.is_some());
             partitions
-                .extend(found.map(|topic| TopicPartition::new(Arc::clone(&topic.name), index)));
+                .extend(existing.map(|topic| TopicPartition::new(Arc::clone(&topic.name), index)));
         }
     }
-    let mut codes = match delete(&call, &request, partitions).await {
+    let mut codes = match delete(&ctx, &request, partitions).await {
         Ok(codes) => codes.into_iter(),
         Err(code) => {
-            return OffsetDeleteResponse { error_code: number(code), ..Default::default() };
+            return OffsetDeleteResponse { error_code: error_number(code), ..Default::default() };
         }
     };
     let mut is_known = is_known.into_iter();
@@ -43,7 +43,7 @@ pub(crate) async fn handle(
             };
             OffsetDeleteResponsePartition {
                 partition_index: partition.partition_index,
-                error_code: number(code),
+                error_code: error_number(code),
                 ..Default::default()
             }
         });
@@ -56,7 +56,7 @@ pub(crate) async fn handle(
 /// A code for each partition, in their order; or what is wrong with the group. It is asked even if no
 /// partition is left, as it may not exist.
 async fn delete(
-    call: &RequestContext,
+    ctx: &RequestContext,
     request: &OffsetDeleteRequest,
     partitions: Vec<TopicPartition>,
 ) -> Result<Vec<ErrorCode>, ErrorCode> {
@@ -65,7 +65,7 @@ async fn delete(
     }
     let group = Arc::from(&*request.group_id);
     let delete = DeleteOffsetsRequest { group, partitions };
-    match call.groups().request(&request.group_id, delete).await {
+    match ctx.groups().request(&request.group_id, delete).await {
         Ok(Ok(deleted)) => {
             let codes = deleted
                 .partitions

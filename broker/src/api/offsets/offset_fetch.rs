@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use engine::TopicPartition;
-use engine::group::{FetchedOffset, OffsetsWanted};
+use engine::group::{FetchedOffset, OffsetSelection};
 use wire::acl::{Operation::Describe, ResourceType};
 use wire::offset_fetch::request::OffsetFetchRequestTopics;
 use wire::offset_fetch::response::{
@@ -19,9 +19,9 @@ use wire::offset_fetch::response::{
 use wire::{ErrorCode, OffsetFetchRequest, OffsetFetchResponse, Str, Uuid};
 
 use super::super::context::RequestContext;
-use super::super::number;
+use super::super::error_number;
 use super::commit_timeout;
-use crate::coordinator::{Unavailable, within};
+use crate::coordinator::{Unavailable, with_timeout};
 use crate::errors::KafkaCode;
 use crate::metadata::State;
 
@@ -35,11 +35,11 @@ const IDS_SINCE: i16 = 10;
 type Topics = Vec<OffsetFetchResponseTopics>;
 
 pub(crate) async fn handle(
-    call: RequestContext,
+    ctx: RequestContext,
     request: OffsetFetchRequest,
 ) -> OffsetFetchResponse {
-    if call.version < BATCHED_SINCE {
-        return one_group(&call, request).await;
+    if ctx.version < BATCHED_SINCE {
+        return fetch_single_group(&ctx, request).await;
     }
     let mut groups = Vec::new();
     // A group that is named twice is answered once: its offsets may be many times as long as its name.
@@ -49,10 +49,10 @@ pub(crate) async fn handle(
             continue;
         }
         let member = (group.member_id.unwrap_or_default(), group.member_epoch);
-        let fetched = fetch(&call, &group.group_id, member, group.topics, request.require_stable);
+        let fetched = fetch(&ctx, &group.group_id, member, group.topics, request.require_stable);
         let (topics, error_code) = match fetched.await {
             Ok(topics) => (topics, 0),
-            Err(code) => (Vec::new(), number(code)),
+            Err(code) => (Vec::new(), error_number(code)),
         };
         let group_id = group.group_id;
         groups.push(OffsetFetchResponseGroup {
@@ -65,8 +65,11 @@ pub(crate) async fn handle(
     OffsetFetchResponse { groups, ..Default::default() }
 }
 
-async fn one_group(call: &RequestContext, request: OffsetFetchRequest) -> OffsetFetchResponse {
-    let asked: Option<Vec<OffsetFetchRequestTopics>> = request.topics.map(|topics| {
+async fn fetch_single_group(
+    ctx: &RequestContext,
+    request: OffsetFetchRequest,
+) -> OffsetFetchResponse {
+    let requested: Option<Vec<OffsetFetchRequestTopics>> = request.topics.map(|topics| {
         let topics = topics.into_iter().map(|topic| OffsetFetchRequestTopics {
             name: topic.name,
             partition_indexes: topic.partition_indexes,
@@ -75,14 +78,14 @@ async fn one_group(call: &RequestContext, request: OffsetFetchRequest) -> Offset
         topics.collect()
     });
     let fetched =
-        fetch(call, &request.group_id, (Str::EMPTY, -1), asked.clone(), request.require_stable);
+        fetch(ctx, &request.group_id, (Str::EMPTY, -1), requested.clone(), request.require_stable);
     let (topics, error_code) = match fetched.await {
         Ok(topics) => (topics, 0),
-        Err(code) if call.version >= GROUP_ERROR_SINCE => (Vec::new(), number(code)),
-        Err(code) => (refuse_each(asked.unwrap_or_default(), code), 0),
+        Err(code) if ctx.version >= GROUP_ERROR_SINCE => (Vec::new(), error_number(code)),
+        Err(code) => (error_topics(requested.unwrap_or_default(), code), 0),
     };
     OffsetFetchResponse {
-        topics: topics.into_iter().map(before_batches).collect(),
+        topics: topics.into_iter().map(to_single_group_topic).collect(),
         error_code,
         ..Default::default()
     }
@@ -90,51 +93,54 @@ async fn one_group(call: &RequestContext, request: OffsetFetchRequest) -> Offset
 
 /// The topics of the answer, or what is wrong with the group.
 async fn fetch(
-    call: &RequestContext,
+    ctx: &RequestContext,
     group: &str,
     (member_id, epoch): (Str, i32),
-    mut asked: Option<Vec<OffsetFetchRequestTopics>>,
+    mut requested: Option<Vec<OffsetFetchRequestTopics>>,
     require_stable: bool,
 ) -> Result<Topics, ErrorCode> {
-    if !call.allows(Describe, ResourceType::Group, group) {
+    if !ctx.allows(Describe, ResourceType::Group, group) {
         return Err(ErrorCode::GroupAuthorizationFailed);
     }
-    let state = call.state();
+    let state = ctx.state();
     let is_denied = |topic: &mut OffsetFetchRequestTopics| {
-        let name = match call.version {
+        let name = match ctx.version {
             ..IDS_SINCE => Some(&*topic.name),
             _ => state.image.topic_by_id(topic.topic_id).map(|it| &*it.name),
         };
-        name.is_some_and(|name| !call.allows(Describe, ResourceType::Topic, name))
+        name.is_some_and(|name| !ctx.allows(Describe, ResourceType::Topic, name))
     };
-    let denied = asked.as_mut().map_or_else(Vec::new, |it| it.extract_if(.., is_denied).collect());
-    let (wanted, unknown) = match asked {
-        None => (OffsetsWanted::All, Vec::new()),
+    let denied =
+        requested.as_mut().map_or_else(Vec::new, |it| it.extract_if(.., is_denied).collect());
+    let (selection, unknown) = match requested {
+        None => (OffsetSelection::All, Vec::new()),
         Some(topics) => {
-            let (known, unknown) = by_name(&state, topics, call.version);
-            (OffsetsWanted::These(known), unknown)
+            let (known, unknown) = resolve_topics(&state, topics, ctx.version);
+            (OffsetSelection::Partitions(known), unknown)
         }
     };
     let id: Arc<str> = Arc::from(group);
     if require_stable {
-        let settled = call.groups().wait_until_stable(&id, &wanted);
-        within(&*call.node().world.clock, commit_timeout(call), settled).await.map_err(code)?;
+        let stable = ctx.groups().wait_until_stable(&id, &selection);
+        with_timeout(&*ctx.node().world.clock, commit_timeout(ctx), stable)
+            .await
+            .map_err(unavailable_code)?;
     }
-    let fetched = call.groups().read(group, move |groups| {
+    let fetched = ctx.groups().read(group, move |groups| {
         groups.check_offset_fetch(&id, &member_id, epoch).map_err(|it| KafkaCode::code(&it))?;
         let unstable = if require_stable { groups.unstable_offsets(&id) } else { BTreeSet::new() };
-        Ok::<_, ErrorCode>((groups.fetch_offsets(&id, &wanted), unstable))
+        Ok::<_, ErrorCode>((groups.fetch_offsets(&id, &selection), unstable))
     });
-    let (fetched, unstable) = fetched.await.map_err(code)??;
-    let mut topics = describe(&state, fetched, &unstable, call.version);
-    topics.retain(|topic| call.would_allow(Describe, ResourceType::Topic, &topic.name));
-    topics.extend(refuse_each(denied, ErrorCode::TopicAuthorizationFailed));
-    topics.extend(refuse_each(unknown, ErrorCode::UnknownTopicId));
+    let (fetched, unstable) = fetched.await.map_err(unavailable_code)??;
+    let mut topics = describe(&state, fetched, &unstable, ctx.version);
+    topics.retain(|topic| ctx.would_allow(Describe, ResourceType::Topic, &topic.name));
+    topics.extend(error_topics(denied, ErrorCode::TopicAuthorizationFailed));
+    topics.extend(error_topics(unknown, ErrorCode::UnknownTopicId));
     Ok(topics)
 }
 
 /// As in Kafka: its consumers before 3.9 take `COORDINATOR_NOT_AVAILABLE` for fatal here.
-fn code(unavailable: Unavailable) -> ErrorCode {
+fn unavailable_code(unavailable: Unavailable) -> ErrorCode {
     match unavailable.code() {
         ErrorCode::CoordinatorNotAvailable => ErrorCode::NotCoordinator,
         other => other,
@@ -143,7 +149,7 @@ fn code(unavailable: Unavailable) -> ErrorCode {
 
 /// Partitions with their topics' ids, so that nobody gets an offset of a topic that was deleted and
 /// created again; and the topics whose ids nobody knows.
-fn by_name(
+fn resolve_topics(
     state: &State,
     topics: Vec<OffsetFetchRequestTopics>,
     version: i16,
@@ -153,14 +159,14 @@ fn by_name(
     for topic in topics {
         let (name, id): (Arc<str>, Uuid) = if version >= IDS_SINCE {
             match state.image.topic_by_id(topic.topic_id) {
-                Some(found) => (Arc::clone(&found.name), found.id),
+                Some(metadata) => (Arc::clone(&metadata.name), metadata.id),
                 None => {
                     unknown.push(topic);
                     continue;
                 }
             }
         } else {
-            let id = state.image.topic(&topic.name).map_or(Uuid::ZERO, |found| found.id);
+            let id = state.image.topic(&topic.name).map_or(Uuid::ZERO, |metadata| metadata.id);
             (Arc::from(&*topic.name), id)
         };
         let partitions = topic.partition_indexes.iter();
@@ -189,7 +195,7 @@ fn describe(
             continue;
         }
         let partition = if unstable.contains(&offset.partition) {
-            failed(offset.partition.partition, ErrorCode::UnstableOffsetCommit)
+            partition_error(offset.partition.partition, ErrorCode::UnstableOffsetCommit)
         } else {
             OffsetFetchResponsePartitions {
                 partition_index: offset.partition.partition,
@@ -212,30 +218,30 @@ fn describe(
     topics
 }
 
-fn failed(partition_index: i32, code: ErrorCode) -> OffsetFetchResponsePartitions {
+fn partition_error(partition_index: i32, code: ErrorCode) -> OffsetFetchResponsePartitions {
     OffsetFetchResponsePartitions {
         partition_index,
         committed_offset: -1,
         committed_leader_epoch: -1,
         metadata: Some(Str::EMPTY),
-        error_code: number(code),
+        error_code: error_number(code),
         ..Default::default()
     }
 }
 
-fn refuse_each(topics: Vec<OffsetFetchRequestTopics>, code: ErrorCode) -> Topics {
-    let refuse = |index| failed(index, code);
+fn error_topics(topics: Vec<OffsetFetchRequestTopics>, code: ErrorCode) -> Topics {
+    let to_error = |index| partition_error(index, code);
     let topics = topics.into_iter().map(|topic| OffsetFetchResponseTopics {
         name: topic.name,
         topic_id: topic.topic_id,
-        partitions: topic.partition_indexes.into_iter().map(refuse).collect(),
+        partitions: topic.partition_indexes.into_iter().map(to_error).collect(),
         ..Default::default()
     });
     topics.collect()
 }
 
 /// The same topic as versions before [`BATCHED_SINCE`] have it.
-fn before_batches(topic: OffsetFetchResponseTopics) -> OffsetFetchResponseTopic {
+fn to_single_group_topic(topic: OffsetFetchResponseTopics) -> OffsetFetchResponseTopic {
     let partitions = topic.partitions.into_iter().map(|partition| OffsetFetchResponsePartition {
         partition_index: partition.partition_index,
         committed_offset: partition.committed_offset,
@@ -255,11 +261,11 @@ fn before_batches(topic: OffsetFetchResponseTopics) -> OffsetFetchResponseTopic 
 mod tests {
     use wire::ErrorCode;
 
-    use super::{Unavailable, code};
+    use super::{Unavailable, unavailable_code};
 
     #[test]
-    fn no_consumer_takes_a_slow_coordinator_for_fatal() {
-        assert_eq!(code(Unavailable::Slow), ErrorCode::NotCoordinator);
-        assert_eq!(code(Unavailable::Loading), ErrorCode::CoordinatorLoadInProgress);
+    fn slow_coordinator_maps_to_a_retriable_error() {
+        assert_eq!(unavailable_code(Unavailable::TimedOut), ErrorCode::NotCoordinator);
+        assert_eq!(unavailable_code(Unavailable::Loading), ErrorCode::CoordinatorLoadInProgress);
     }
 }

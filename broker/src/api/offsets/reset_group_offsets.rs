@@ -9,12 +9,12 @@ use wire::reset_group_offsets::response::{ResetPartitionResult, ResetTopicResult
 use wire::{ErrorCode, ResetGroupOffsetsRequest, ResetGroupOffsetsResponse, Str};
 
 use super::super::context::RequestContext;
-use super::super::number;
+use super::super::error_number;
 use crate::errors::KafkaCode;
 use crate::metadata::State;
 
 /// What a request asks for, or which partitions do not exist.
-enum Read {
+enum ParsedRequest {
     Reset(ResetRequest),
     /// Some are unknown. A reset that was carried out before they went is still answered: `probe` asks
     /// for it, and cannot do anything.
@@ -26,61 +26,68 @@ enum Read {
 }
 
 pub(crate) async fn handle(
-    call: RequestContext,
+    ctx: RequestContext,
     request: ResetGroupOffsetsRequest,
 ) -> ResetGroupOffsetsResponse {
-    let refused = |code: ErrorCode, message: &str| ResetGroupOffsetsResponse {
-        error_code: number(code),
+    let error_response = |code: ErrorCode, message: &str| ResetGroupOffsetsResponse {
+        error_code: error_number(code),
         error_message: Some(Str::from(message)),
         ..Default::default()
     };
-    let reset = match read(&call.state(), &request) {
-        Read::Reset(reset) => reset,
-        Read::Invalid(why) => return refused(ErrorCode::InvalidRequest, &why),
-        Read::Unknown { topics, probe } => {
-            match call.groups().request(&request.group_id, probe).await {
-                Ok(Ok(done)) => return answer(&done),
+    let reset = match parse(&ctx.state(), &request) {
+        ParsedRequest::Reset(reset) => reset,
+        ParsedRequest::Invalid(reason) => {
+            return error_response(ErrorCode::InvalidRequest, &reason);
+        }
+        ParsedRequest::Unknown { topics, probe } => {
+            match ctx.groups().request(&request.group_id, probe).await {
+                Ok(Ok(reply)) => return to_response(&reply),
                 // The journal has no such reset.
                 Ok(Err(_)) => {}
-                Err(unavailable) => return refused(unavailable.code(), &unavailable.to_string()),
+                Err(unavailable) => {
+                    return error_response(unavailable.code(), &unavailable.to_string());
+                }
             }
-            let why = "some of the partitions do not exist: nothing was reset";
+            let reason = "some of the partitions do not exist: nothing was reset";
             return ResetGroupOffsetsResponse {
                 topics,
-                ..refused(ErrorCode::UnknownTopicOrPartition, why)
+                ..error_response(ErrorCode::UnknownTopicOrPartition, reason)
             };
         }
     };
-    match call.groups().request(&request.group_id, reset).await {
-        Ok(Ok(reply)) => answer(&reply),
+    match ctx.groups().request(&request.group_id, reset).await {
+        Ok(Ok(reply)) => to_response(&reply),
         Ok(Err(error)) => {
             let code = KafkaCode::code(&error);
-            refused(code, code.text())
+            error_response(code, code.text())
         }
-        Err(unavailable) => refused(unavailable.code(), &unavailable.to_string()),
+        Err(unavailable) => error_response(unavailable.code(), &unavailable.to_string()),
     }
 }
 
-fn read(state: &State, request: &ResetGroupOffsetsRequest) -> Read {
+fn parse(state: &State, request: &ResetGroupOffsetsRequest) -> ParsedRequest {
     let mode = match request.mode {
         0 => ResetMode::Fail,
         1 => ResetMode::Fence,
-        other => return Read::Invalid(format!("unknown reset mode {other}")),
+        other => return ParsedRequest::Invalid(format!("unknown reset mode {other}")),
     };
     let mut targets = Vec::new();
-    let mut is_complete = true;
+    let mut all_exist = true;
     let mut results = Vec::with_capacity(request.topics.len());
-    for asked in &request.topics {
-        let topic = state.image.topic(&asked.name);
-        let mut partitions = Vec::with_capacity(asked.partitions.len());
-        for partition in &asked.partitions {
-            let known = topic.filter(|topic| topic.partition(partition.index).is_some());
-            let code =
-                if known.is_some() { ErrorCode::None } else { ErrorCode::UnknownTopicOrPartition };
-            is_complete &= known.is_some();
-            let (index, error_code) = (partition.index, number(code));
+    for requested in &request.topics {
+        let topic = state.image.topic(&requested.name);
+        let mut partitions = Vec::with_capacity(requested.partitions.len());
+        for partition in &requested.partitions {
+            let existing = topic.filter(|topic| topic.partition(partition.index).is_some());
+            let code = if existing.is_some() {
+                ErrorCode::None
+            } else {
+                ErrorCode::UnknownTopicOrPartition
+            };
+            all_exist &= existing.is_some();
+            let (index, error_code) = (partition.index, error_number(code));
             partitions.push(ResetPartitionResult { index, error_code, ..Default::default() });
-            targets.extend(known.map(|topic| ResetTarget {
+            targets.extend(existing.map(|topic| ResetTarget {
                 partition: TopicPartition::new(Arc::clone(&topic.name), index),
                 topic_id: topic.id,
                 offset: partition.offset,
@@ -88,7 +95,7 @@ fn read(state: &State, request: &ResetGroupOffsetsRequest) -> Read {
                 metadata: Arc::from(partition.metadata.as_deref().unwrap_or_default()),
             }));
         }
-        let name = asked.name.clone();
+        let name = requested.name.clone();
         results.push(ResetTopicResult { name, partitions, ..Default::default() });
     }
     let expected = request.expected_generation;
@@ -100,11 +107,11 @@ fn read(state: &State, request: &ResetGroupOffsetsRequest) -> Read {
         expected_generation: (expected != -1).then_some(expected),
         targets,
     };
-    if is_complete {
-        return Read::Reset(reset);
+    if all_exist {
+        return ParsedRequest::Reset(reset);
     }
     // No group reaches this generation, so only the journal can answer; a request needs some target.
-    let nowhere = ResetTarget {
+    let placeholder = ResetTarget {
         partition: TopicPartition::new("", 0),
         topic_id: wire::Uuid::ZERO,
         offset: 0,
@@ -112,16 +119,16 @@ fn read(state: &State, request: &ResetGroupOffsetsRequest) -> Read {
         metadata: Arc::from(""),
     };
     let probe = ResetRequest {
-        targets: vec![nowhere],
+        targets: vec![placeholder],
         must_exist: true,
         expected_generation: Some(i32::MAX),
         mode: ResetMode::Fail,
         ..reset
     };
-    Read::Unknown { topics: results, probe }
+    ParsedRequest::Unknown { topics: results, probe }
 }
 
-fn answer(reply: &ResetReply) -> ResetGroupOffsetsResponse {
+fn to_response(reply: &ResetReply) -> ResetGroupOffsetsResponse {
     let mut topics: Vec<ResetTopicResult> = Vec::new();
     for moved in &reply.moves {
         let partition = ResetPartitionResult {

@@ -6,13 +6,13 @@ use super::super::context::RequestContext;
 use crate::registry::Position;
 
 pub(crate) async fn handle(
-    call: RequestContext,
+    ctx: RequestContext,
     request: FetchSchemasRequest,
 ) -> FetchSchemasResponse {
     let from =
         Position { topic: request.topic_id, epoch: request.leader_epoch, offset: request.offset };
-    let read = match call.node().lifecycle.is_serving() {
-        true => call.shard().registry_log().read(from).await,
+    let read = match ctx.node().lifecycle.is_serving() {
+        true => ctx.shard().registry_log().read(from).await,
         false => Err("the broker is starting".to_owned()),
     };
     match read {

@@ -10,18 +10,18 @@ const DISABLED: &str = "The schema registry is not enabled; hint: set the Cluste
                         spec.schemaRegistry (klamm.schema.registry.enable)";
 
 pub(crate) async fn handle(
-    call: RequestContext,
+    ctx: RequestContext,
     request: SchemaRegistryRequest,
 ) -> SchemaRegistryResponse {
     let SchemaRegistryRequest { method, target, body, is_forwarded, .. } = request;
-    if is_forwarded && !call.is_broker() {
+    if is_forwarded && !ctx.is_broker() {
         let error_code = ErrorCode::ClusterAuthorizationFailed.number();
         return SchemaRegistryResponse { error_code, ..Default::default() };
     }
-    let session = &call.context.session;
+    let session = &ctx.context.session;
     let request =
         || Request { method: method.to_string(), target: target.to_string(), body: body.to_vec() };
-    let Response { status, body } = match call.shard().registry.as_ref() {
+    let Response { status, body } = match ctx.shard().registry.as_ref() {
         None => ApiError::new(501, DISABLED).into(),
         Some(_) if body.len() + target.len() > Request::BODY_BYTES_MAX => {
             ApiError::too_large().into()

@@ -9,13 +9,13 @@ use super::{Outcome, decide};
 use crate::api::context::RequestContext;
 
 pub(crate) async fn handle(
-    call: RequestContext,
+    ctx: RequestContext,
     request: AlterClientQuotasRequest,
 ) -> AlterClientQuotasResponse {
     let (changes, validate_only) = (changes(&request), request.validate_only);
     response(
         &request,
-        decide(&call, changes.len(), move |it| it.alter_quotas(changes, validate_only)).await,
+        decide(&ctx, changes.len(), move |it| it.alter_quotas(changes, validate_only)).await,
     )
 }
 

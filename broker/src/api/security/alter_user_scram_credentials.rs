@@ -13,7 +13,7 @@ use super::{Outcome, decide};
 use crate::api::context::RequestContext;
 
 pub(crate) async fn handle(
-    call: RequestContext,
+    ctx: RequestContext,
     request: AlterUserScramCredentialsRequest,
 ) -> AlterUserScramCredentialsResponse {
     let deletions = request
@@ -21,17 +21,17 @@ pub(crate) async fn handle(
         .iter()
         .map(|it| ((it.name.as_str().into(), it.mechanism), hash(it.mechanism).map(|_| None)));
     let upsertions = request.upsertions.iter().map(|it| {
-        let credential = check_not_static(&call, &it.name).and_then(|()| credential(it));
+        let credential = check_not_static(&ctx, &it.name).and_then(|()| credential(it));
         ((it.name.as_str().into(), it.mechanism), credential.map(Some))
     });
     let changes: Vec<CredentialChange> = deletions.chain(upsertions).collect();
-    response(&request, decide(&call, changes.len(), |it| it.alter_credentials(changes)).await)
+    response(&request, decide(&ctx, changes.len(), |it| it.alter_credentials(changes)).await)
 }
 
 /// Refuses a credential that no login would use. A dedicated controller does not know the listeners of the brokers.
-fn check_not_static(call: &RequestContext, user: &str) -> Result<(), SecurityError> {
-    let security = &call.node().security;
-    if call.state().settings.broker.is_controller_only()
+fn check_not_static(ctx: &RequestContext, user: &str) -> Result<(), SecurityError> {
+    let security = &ctx.node().security;
+    if ctx.state().settings.broker.is_controller_only()
         || security.can_use_stored_credential(user)
         || security.describe_static_user(user).is_none()
     {

@@ -7,10 +7,10 @@ use wire::{CreateAclsRequest, CreateAclsResponse};
 use super::{Outcome, decide, require_authorizer};
 use crate::api::context::RequestContext;
 
-pub(crate) async fn handle(call: RequestContext, request: CreateAclsRequest) -> CreateAclsResponse {
+pub(crate) async fn handle(ctx: RequestContext, request: CreateAclsRequest) -> CreateAclsResponse {
     let acls = acls(&request);
-    response(match require_authorizer(&call) {
-        Ok(()) => decide(&call, acls.len(), |controller| controller.create_acls(acls)).await,
+    response(match require_authorizer(&ctx) {
+        Ok(()) => decide(&ctx, acls.len(), |controller| controller.create_acls(acls)).await,
         Err(error) => vec![Err(error); acls.len()],
     })
 }

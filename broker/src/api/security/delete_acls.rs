@@ -9,10 +9,10 @@ use wire::{DeleteAclsRequest, DeleteAclsResponse, Str};
 use super::{Outcome, decide, require_authorizer};
 use crate::api::context::RequestContext;
 
-pub(crate) async fn handle(call: RequestContext, request: DeleteAclsRequest) -> DeleteAclsResponse {
+pub(crate) async fn handle(ctx: RequestContext, request: DeleteAclsRequest) -> DeleteAclsResponse {
     let filters = filters(&request);
-    response(match require_authorizer(&call) {
-        Ok(()) => decide(&call, filters.len(), |controller| controller.delete_acls(filters)).await,
+    response(match require_authorizer(&ctx) {
+        Ok(()) => decide(&ctx, filters.len(), |controller| controller.delete_acls(filters)).await,
         Err(error) => vec![Err(error); filters.len()],
     })
 }

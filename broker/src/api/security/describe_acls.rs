@@ -8,10 +8,10 @@ use super::{Outcome, failure, require_authorizer};
 use crate::api::context::RequestContext;
 
 pub(crate) async fn handle(
-    call: RequestContext,
+    ctx: RequestContext,
     request: DescribeAclsRequest,
 ) -> DescribeAclsResponse {
-    match describe(&call, &request) {
+    match describe(&ctx, &request) {
         Ok(resources) => {
             DescribeAclsResponse { resources, error_message: None, ..Default::default() }
         }
@@ -22,10 +22,10 @@ pub(crate) async fn handle(
 }
 
 fn describe(
-    call: &RequestContext,
+    ctx: &RequestContext,
     request: &DescribeAclsRequest,
 ) -> Outcome<Vec<DescribeAclsResource>> {
-    require_authorizer(call)?;
+    require_authorizer(ctx)?;
     let filter = AclFilter::from_parts(
         [
             request.resource_type_filter,
@@ -39,7 +39,7 @@ fn describe(
     let Some(filter) = filter else {
         return failure(ErrorCode::InvalidRequest, &"the filter has an unknown code");
     };
-    let state = call.state();
+    let state = ctx.state();
     let acls: Vec<_> =
         state.image.security().acls.iter().filter(|acl| filter.matches(acl)).collect();
     let by_pattern = acls.chunk_by(|a, b| {

@@ -8,10 +8,10 @@ use super::{Outcome, failure};
 use crate::api::context::RequestContext;
 
 pub(crate) async fn handle(
-    call: RequestContext,
+    ctx: RequestContext,
     request: DescribeClientQuotasRequest,
 ) -> DescribeClientQuotasResponse {
-    match describe(&call, &request) {
+    match describe(&ctx, &request) {
         Ok(entries) => DescribeClientQuotasResponse {
             entries: Some(entries),
             error_message: None,
@@ -27,7 +27,7 @@ pub(crate) async fn handle(
 }
 
 fn describe(
-    call: &RequestContext,
+    ctx: &RequestContext,
     request: &DescribeClientQuotasRequest,
 ) -> Outcome<Vec<EntryData>> {
     const EXACT: i8 = 0;
@@ -49,13 +49,15 @@ fn describe(
     let is_any = Entity::TYPES
         .map(|kind| components.iter().any(|it| it.entity_type == kind && it.match_type == ANY));
     let matches = |entity: &Entity| {
-        filter.0.iter().zip(&entity.0).zip(is_any).all(|((wanted, name), is_any)| match wanted {
-            EntityName::Absent if !request.strict => true,
-            _ if is_any => *name != EntityName::Absent,
-            _ => wanted == name,
-        })
+        filter.0.iter().zip(&entity.0).zip(is_any).all(
+            |((expected, name), is_any)| match expected {
+                EntityName::Absent if !request.strict => true,
+                _ if is_any => *name != EntityName::Absent,
+                _ => expected == name,
+            },
+        )
     };
-    let state = call.state();
+    let state = ctx.state();
     let selected =
         state.image.security().quotas.entities().iter().filter(|(entity, _)| matches(entity));
     let entries = selected.map(|(entity, rates)| {

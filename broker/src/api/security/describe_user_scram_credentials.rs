@@ -13,10 +13,10 @@ use wire::{
 use crate::api::context::RequestContext;
 
 pub(crate) async fn handle(
-    call: RequestContext,
+    ctx: RequestContext,
     request: DescribeUserScramCredentialsRequest,
 ) -> DescribeUserScramCredentialsResponse {
-    let state = call.state();
+    let state = ctx.state();
     let credentials = &state.image.security().credentials;
     let mut mentions: BTreeMap<&str, usize> = BTreeMap::new();
     for user in request.users.iter().flatten() {
@@ -50,7 +50,7 @@ pub(crate) async fn handle(
             credential_infos,
             ..Default::default()
         };
-        if let Some(warning) = call.node().security.describe_static_user(user) {
+        if let Some(warning) = ctx.node().security.describe_static_user(user) {
             result.unknown.push(STATIC_USER_TAG, warning.into());
         }
         result

@@ -14,7 +14,7 @@ use engine::metadata::{Controller, Decision, SecurityResults};
 use wire::{ErrorCode, Str};
 
 use super::context::RequestContext;
-use super::text;
+use super::error_message;
 use crate::errors::KafkaCode;
 use crate::security::Privilege;
 
@@ -22,13 +22,13 @@ use crate::security::Privilege;
 pub(super) type Outcome<T> = Result<T, (i16, Option<Str>)>;
 
 fn failure<T>(code: ErrorCode, message: &impl std::fmt::Display) -> Outcome<T> {
-    Err((code.number(), text(message)))
+    Err((code.number(), error_message(message)))
 }
 
 /// Clients of a super listener may prepare ACLs before the authorizer is enabled.
-fn require_authorizer(call: &RequestContext) -> Outcome<()> {
-    if call.node().security.config.has_authorizer()
-        || call.context.session.privilege() == Privilege::SuperListener
+fn require_authorizer(ctx: &RequestContext) -> Outcome<()> {
+    if ctx.node().security.config.has_authorizer()
+        || ctx.context.session.privilege() == Privilege::SuperListener
     {
         return Ok(());
     }
@@ -37,11 +37,11 @@ fn require_authorizer(call: &RequestContext) -> Outcome<()> {
 
 /// Commits a decision about `count` items.
 async fn decide<T: Clone + Send + 'static>(
-    call: &RequestContext,
+    ctx: &RequestContext,
     count: usize,
     decide: impl FnOnce(&Controller<'_>) -> Decision<SecurityResults<T>> + Send + 'static,
 ) -> Vec<Outcome<T>> {
-    match call.controller().control.decide(decide).await {
+    match ctx.controller().control.decide(decide).await {
         Ok(results) => results
             .into_iter()
             .map(|it| it.or_else(|error| failure(error.code(), &error)))

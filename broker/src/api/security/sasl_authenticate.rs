@@ -3,16 +3,16 @@
 use wire::{SaslAuthenticateRequest, SaslAuthenticateResponse};
 
 use crate::api::context::RequestContext;
-use crate::api::text;
+use crate::api::error_message;
 
 pub(crate) async fn handle(
-    call: RequestContext,
+    ctx: RequestContext,
     request: SaslAuthenticateRequest,
 ) -> SaslAuthenticateResponse {
-    match call.context.authenticate(&request.auth_bytes).await {
+    match ctx.context.authenticate(&request.auth_bytes).await {
         Ok((message, session_lifetime_ms)) => {
             // Counts the connection against the user's quota.
-            call.resolve_quotas();
+            ctx.resolve_quotas();
             SaslAuthenticateResponse {
                 auth_bytes: message.into(),
                 session_lifetime_ms,
@@ -22,7 +22,7 @@ pub(crate) async fn handle(
         }
         Err((code, error)) => SaslAuthenticateResponse {
             error_code: code.number(),
-            error_message: text(&error.about("Authentication failed")),
+            error_message: error_message(&error.context("Authentication failed")),
             ..Default::default()
         },
     }

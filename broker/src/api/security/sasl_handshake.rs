@@ -5,14 +5,14 @@ use wire::{ErrorCode, SaslHandshakeRequest, SaslHandshakeResponse, Str};
 use crate::api::context::RequestContext;
 
 pub(crate) async fn handle(
-    call: RequestContext,
+    ctx: RequestContext,
     request: SaslHandshakeRequest,
 ) -> SaslHandshakeResponse {
-    let session = &call.context.session;
-    let result = match call.version {
+    let session = &ctx.context.session;
+    let result = match ctx.version {
         // The bare messages that follow version 0 are only read before the first login.
         0 if session.is_logged_in() => Err(ErrorCode::IllegalSaslState),
-        _ => session.handshake(&call.node().security, &request.mechanism),
+        _ => session.handshake(&ctx.node().security, &request.mechanism),
     };
     SaslHandshakeResponse {
         error_code: result.err().map_or(0, ErrorCode::number),

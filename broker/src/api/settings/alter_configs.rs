@@ -6,59 +6,71 @@ use wire::alter_configs::response::AlterConfigsResourceResponse;
 use wire::{AlterConfigsRequest, AlterConfigsResponse, Str};
 
 use super::super::context::RequestContext;
-use super::super::number;
-use super::resource::{self, Refusal};
-use crate::controller::settle;
+use super::super::error_number;
+use super::resource::{self, Rejection};
+use crate::controller::apply_min_isr;
 
 pub(crate) async fn handle(
-    call: RequestContext,
+    ctx: RequestContext,
     request: AlterConfigsRequest,
 ) -> AlterConfigsResponse {
-    let mut asked = Vec::new();
+    let mut changes = Vec::new();
     let mut responses = Vec::new();
-    for one in &request.resources {
-        match resource::read(one.resource_type, &one.resource_name) {
-            Ok(resource) => asked.push(read(resource, one)),
-            Err(refusal) => {
-                responses.push(answer(one.resource_type, &one.resource_name, Some(refusal)));
+    for it in &request.resources {
+        match resource::parse(it.resource_type, &it.resource_name) {
+            Ok(resource) => changes.push(parse(resource, it)),
+            Err(rejection) => {
+                responses.push(resource_response(
+                    it.resource_type,
+                    &it.resource_name,
+                    Some(rejection),
+                ));
             }
         }
     }
-    let resources: Vec<Resource> = asked.iter().map(|one| one.resource.clone()).collect();
-    let (validate_only, author) = (request.validate_only, call.author());
-    let decided = call
+    let resources: Vec<Resource> = changes.iter().map(|it| it.resource.clone()).collect();
+    let (validate_only, author) = (request.validate_only, ctx.author());
+    let decision = ctx
         .controller()
         .control
-        .decide(move |c| c.with_author(c.alter_configs(asked, validate_only), author.as_ref()));
-    match decided.await {
+        .decide(move |c| c.with_author(c.alter_configs(changes, validate_only), author.as_ref()));
+    match decision.await {
         Ok(results) => {
             if !validate_only {
                 // What is not named goes back to its default, so any request may change the setting.
-                settle(call.controller()).await;
+                apply_min_isr(ctx.controller()).await;
             }
             responses.extend(results.iter().map(|(resource, result)| {
-                let refusal = result.as_ref().err().map(resource::refusal);
-                answer(resource.code(), &resource.name(), refusal)
+                let rejection = result.as_ref().err().map(resource::rejection);
+                resource_response(resource.code(), &resource.name(), rejection)
             }));
         }
         Err(error) => responses.extend(resources.iter().map(|resource| {
-            answer(resource.code(), &resource.name(), Some(resource::not_committed(&error)))
+            resource_response(
+                resource.code(),
+                &resource.name(),
+                Some(resource::commit_rejection(&error)),
+            )
         })),
     }
     AlterConfigsResponse { responses, ..Default::default() }
 }
 
-fn read(resource: Resource, asked: &AlterConfigsResource) -> AlterConfigs {
-    let configs = asked.configs.iter();
+fn parse(resource: Resource, requested: &AlterConfigsResource) -> AlterConfigs {
+    let configs = requested.configs.iter();
     let configs =
-        configs.map(|one| (one.name.to_string(), one.value.as_ref().map(ToString::to_string)));
+        configs.map(|it| (it.name.to_string(), it.value.as_ref().map(ToString::to_string)));
     AlterConfigs { resource, configs: configs.collect() }
 }
 
-fn answer(resource_type: i8, name: &str, refusal: Option<Refusal>) -> AlterConfigsResourceResponse {
-    let (error_code, error_message) = match refusal {
+fn resource_response(
+    resource_type: i8,
+    name: &str,
+    rejection: Option<Rejection>,
+) -> AlterConfigsResourceResponse {
+    let (error_code, error_message) = match rejection {
         None => (0, None),
-        Some((code, message)) => (number(code), Some(Str::from(message))),
+        Some((code, message)) => (error_number(code), Some(Str::from(message))),
     };
     AlterConfigsResourceResponse {
         error_code,

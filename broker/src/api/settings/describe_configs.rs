@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use config::{Described, Settings};
+use config::{ConfigDescription, Settings};
 use engine::metadata::{Resource, check_topic_name};
 use wire::describe_configs::request::DescribeConfigsResource;
 use wire::describe_configs::response::{
@@ -11,58 +11,63 @@ use wire::describe_configs::response::{
 use wire::{DescribeConfigsRequest, DescribeConfigsResponse, ErrorCode, Str};
 
 use super::super::context::RequestContext;
-use super::super::number;
+use super::super::error_number;
 use super::loggers;
-use super::resource::{self, Refusal};
+use super::resource::{self, Rejection};
 use crate::metadata::State;
 
 /// What a client wants to see of each setting.
 #[derive(Clone, Copy)]
-struct Detail {
+struct DescribeOptions {
     synonyms: bool,
     documentation: bool,
 }
 
 pub(crate) async fn handle(
-    call: RequestContext,
+    ctx: RequestContext,
     request: DescribeConfigsRequest,
 ) -> DescribeConfigsResponse {
-    let state = call.state();
-    let detail =
-        Detail { synonyms: request.include_synonyms, documentation: request.include_documentation };
+    let state = ctx.state();
+    let options = DescribeOptions {
+        synonyms: request.include_synonyms,
+        documentation: request.include_documentation,
+    };
     // A resource that is named twice, be it as broker 1 and 01, is described once: its settings may take a thousand times as
     // much as its name.
     let mut seen = BTreeSet::new();
-    let is_new = |asked: &DescribeConfigsResource| {
-        let resource = Resource::parse(asked.resource_type, &asked.resource_name);
-        seen.insert(resource.map_err(|_| (asked.resource_type, asked.resource_name.clone())))
+    let is_new = |requested: &DescribeConfigsResource| {
+        let resource = Resource::parse(requested.resource_type, &requested.resource_name);
+        seen.insert(
+            resource.map_err(|_| (requested.resource_type, requested.resource_name.clone())),
+        )
     };
-    let results = request.resources.into_iter().filter(is_new).map(|asked| {
-        let described = match asked.resource_type {
-            Resource::BROKER_LOGGER => loggers::describe(&call, &asked.resource_name),
-            _ => describe(&call, &state, &asked)
-                .map(|all| all.into_iter().map(|it| describe_setting(it, detail)).collect()),
+    let results = request.resources.into_iter().filter(is_new).map(|requested| {
+        let described = match requested.resource_type {
+            Resource::BROKER_LOGGER => loggers::describe(&ctx, &requested.resource_name),
+            _ => describe(&ctx, &state, &requested).map(|settings| {
+                settings.into_iter().map(|it| describe_setting(it, options)).collect()
+            }),
         };
-        answer(asked, described)
+        resource_result(requested, described)
     });
     DescribeConfigsResponse { results: results.collect(), ..Default::default() }
 }
 
 fn describe(
-    call: &RequestContext,
+    ctx: &RequestContext,
     state: &State,
-    asked: &DescribeConfigsResource,
-) -> Result<Vec<Described>, Refusal> {
-    let (node, name) = (call.node().id, &asked.resource_name);
-    let resource = resource::read_known(asked.resource_type, name, node)?;
+    requested: &DescribeConfigsResource,
+) -> Result<Vec<ConfigDescription>, Rejection> {
+    let (node, name) = (ctx.node().id, &requested.resource_name);
+    let resource = resource::parse_describable(requested.resource_type, name, node)?;
     let overrides = state.image.config(&resource);
     Ok(match resource {
         Resource::Topic(name) => {
             check_topic_name(&name)
                 .map_err(|error| (ErrorCode::InvalidTopic, error.to_string()))?;
             if state.image.topic(&name).is_none() {
-                let why = format!("topic {name} does not exist");
-                return Err((ErrorCode::UnknownTopicOrPartition, why));
+                let reason = format!("topic {name} does not exist");
+                return Err((ErrorCode::UnknownTopicOrPartition, reason));
             }
             state.settings.describe_topic(&overrides)
         }
@@ -73,32 +78,35 @@ fn describe(
     })
 }
 
-fn answer(
-    asked: DescribeConfigsResource,
-    described: Result<Vec<DescribeConfigsResourceResult>, Refusal>,
+fn resource_result(
+    requested: DescribeConfigsResource,
+    described: Result<Vec<DescribeConfigsResourceResult>, Rejection>,
 ) -> DescribeConfigsResult {
     let (code, error_message, settings) = match described {
         Ok(settings) => (ErrorCode::None, None, settings),
         Err((code, message)) => (code, Some(Str::from(message)), Vec::new()),
     };
     // An empty list of keys asks for all, as no list does.
-    let keys = asked.configuration_keys.filter(|keys| !keys.is_empty());
-    let is_wanted = |setting: &DescribeConfigsResourceResult| {
+    let keys = requested.configuration_keys.filter(|keys| !keys.is_empty());
+    let is_requested = |setting: &DescribeConfigsResourceResult| {
         keys.as_ref().is_none_or(|keys| keys.contains(&setting.name))
     };
-    let configs = settings.into_iter().filter(is_wanted);
+    let configs = settings.into_iter().filter(is_requested);
     DescribeConfigsResult {
-        error_code: number(code),
+        error_code: error_number(code),
         error_message,
-        resource_type: asked.resource_type,
-        resource_name: asked.resource_name,
+        resource_type: requested.resource_type,
+        resource_name: requested.resource_name,
         configs: configs.collect(),
         ..Default::default()
     }
 }
 
-fn describe_setting(setting: Described, detail: Detail) -> DescribeConfigsResourceResult {
-    let synonyms = if detail.synonyms { setting.synonyms } else { Vec::new() };
+fn describe_setting(
+    setting: ConfigDescription,
+    options: DescribeOptions,
+) -> DescribeConfigsResourceResult {
+    let synonyms = if options.synonyms { setting.synonyms } else { Vec::new() };
     let synonyms = synonyms.into_iter().map(|synonym| DescribeConfigsSynonym {
         name: Str::from_static(synonym.key),
         value: synonym.value.map(Str::from),
@@ -113,7 +121,7 @@ fn describe_setting(setting: Described, detail: Detail) -> DescribeConfigsResour
         is_sensitive: setting.sensitive,
         synonyms: synonyms.collect(),
         config_type: setting.kind.code(),
-        documentation: detail.documentation.then(|| Str::from(setting.documentation)),
+        documentation: options.documentation.then(|| Str::from(setting.documentation)),
         ..Default::default()
     }
 }

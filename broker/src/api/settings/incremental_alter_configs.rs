@@ -6,81 +6,92 @@ use wire::incremental_alter_configs::response::AlterConfigsResourceResponse;
 use wire::{ErrorCode, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse, Str};
 
 use super::super::context::RequestContext;
-use super::super::number;
+use super::super::error_number;
 use super::loggers;
-use super::resource::{self, Refusal};
-use crate::controller::settle;
+use super::resource::{self, Rejection};
+use crate::controller::apply_min_isr;
 
 pub(crate) async fn handle(
-    call: RequestContext,
+    ctx: RequestContext,
     request: IncrementalAlterConfigsRequest,
 ) -> IncrementalAlterConfigsResponse {
     if loggers::has_only_loggers(&request) {
         let responses = request.resources.iter().map(|it| {
-            let refusal = loggers::alter(&call, it, request.validate_only).err();
-            answer(it.resource_type, &it.resource_name, refusal)
+            let rejection = loggers::alter(&ctx, it, request.validate_only).err();
+            resource_response(it.resource_type, &it.resource_name, rejection)
         });
         return IncrementalAlterConfigsResponse {
             responses: responses.collect(),
             ..Default::default()
         };
     }
-    let mut asked = Vec::new();
+    let mut alterations = Vec::new();
     let mut responses = Vec::new();
-    for one in &request.resources {
-        let read = resource::read(one.resource_type, &one.resource_name)
-            .and_then(|resource| read(resource, one));
-        match read {
-            Ok(change) => asked.push(change),
-            Err(refusal) => {
-                responses.push(answer(one.resource_type, &one.resource_name, Some(refusal)));
+    for it in &request.resources {
+        let parsed = resource::parse(it.resource_type, &it.resource_name)
+            .and_then(|resource| parse(resource, it));
+        match parsed {
+            Ok(change) => alterations.push(change),
+            Err(rejection) => {
+                responses.push(resource_response(
+                    it.resource_type,
+                    &it.resource_name,
+                    Some(rejection),
+                ));
             }
         }
     }
-    let resources: Vec<Resource> = asked.iter().map(|one| one.resource.clone()).collect();
-    let mut changes = asked.iter().flat_map(|one| &one.changes);
+    let resources: Vec<Resource> = alterations.iter().map(|it| it.resource.clone()).collect();
+    let mut changes = alterations.iter().flat_map(|it| &it.changes);
     let changes_min_isr = changes.any(|change| change.key == resource::MIN_ISR);
-    let (validate_only, author) = (request.validate_only, call.author());
-    let decided = call
-        .controller()
-        .control
-        .decide(move |c| c.incremental_alter_configs_as(asked, validate_only, author.as_ref()));
-    match decided.await {
+    let (validate_only, author) = (request.validate_only, ctx.author());
+    let decision = ctx.controller().control.decide(move |c| {
+        c.incremental_alter_configs_as(alterations, validate_only, author.as_ref())
+    });
+    match decision.await {
         Ok(results) => {
             if changes_min_isr && !validate_only {
-                settle(call.controller()).await;
+                apply_min_isr(ctx.controller()).await;
             }
             responses.extend(results.iter().map(|(resource, result)| {
-                let refusal = result.as_ref().err().map(resource::refusal);
-                answer(resource.code(), &resource.name(), refusal)
+                let rejection = result.as_ref().err().map(resource::rejection);
+                resource_response(resource.code(), &resource.name(), rejection)
             }));
         }
         Err(error) => responses.extend(resources.iter().map(|resource| {
-            answer(resource.code(), &resource.name(), Some(resource::not_committed(&error)))
+            resource_response(
+                resource.code(),
+                &resource.name(),
+                Some(resource::commit_rejection(&error)),
+            )
         })),
     }
     IncrementalAlterConfigsResponse { responses, ..Default::default() }
 }
 
-fn read(
+fn parse(
     resource: Resource,
-    asked: &AlterConfigsResource,
-) -> Result<IncrementalAlterConfigs, Refusal> {
-    let changes = asked.configs.iter().map(|one| {
-        let operation = ConfigOperation::from_code(one.config_operation).ok_or_else(|| {
-            let why = format!("{}: unknown operation {}", one.name, one.config_operation);
-            (ErrorCode::InvalidRequest, why)
+    requested: &AlterConfigsResource,
+) -> Result<IncrementalAlterConfigs, Rejection> {
+    let changes = requested.configs.iter().map(|it| {
+        let operation = ConfigOperation::from_code(it.config_operation).ok_or_else(|| {
+            let reason = format!("{}: unknown operation {}", it.name, it.config_operation);
+            (ErrorCode::InvalidRequest, reason)
         })?;
-        let value = one.value.as_ref().map(ToString::to_string);
-        Ok(ConfigChange { key: one.name.to_string(), operation, value })
+        let value = it.value.as_ref().map(ToString::to_string);
+        Ok(ConfigChange { key: it.name.to_string(), operation, value })
     });
     Ok(IncrementalAlterConfigs { resource, changes: changes.collect::<Result<_, _>>()? })
 }
 
-fn answer(resource_type: i8, name: &str, refusal: Option<Refusal>) -> AlterConfigsResourceResponse {
-    let (error_code, error_message) = match refusal {
+fn resource_response(
+    resource_type: i8,
+    name: &str,
+    rejection: Option<Rejection>,
+) -> AlterConfigsResourceResponse {
+    let (error_code, error_message) = match rejection {
         None => (0, None),
-        Some((code, message)) => (number(code), Some(Str::from(message))),
+        Some((code, message)) => (error_number(code), Some(Str::from(message))),
     };
     AlterConfigsResourceResponse {
         error_code,

@@ -155,10 +155,10 @@ mod tests {
     #[test]
     fn a_logger_inherits_from_its_nearest_parent_and_the_audit_log_keeps_its_level() {
         let levels = LogLevels::new("broker::tier=warn,info".to_owned(), |_| {});
-        let of = |logger: &str| levels.all()[logger];
+        let level_of = |logger: &str| levels.all()[logger];
         levels.change(&[("root", Some("error")), ("broker", Some("DEBUG"))], false).unwrap();
         assert_eq!(
-            ["storage", "broker::api", "broker::tier", "audit"].map(of),
+            ["storage", "broker::api", "broker::tier", "audit"].map(level_of),
             ["ERROR", "DEBUG", "WARN", "INFO"]
         );
         for invalid in [("audit", Some("OFF")), ("broker::nothing", None), ("broker", Some("LOUD"))]
@@ -166,9 +166,9 @@ mod tests {
             assert!(levels.change(&[("root", None), invalid], false).is_err());
         }
         levels.change(&[("root", None)], true).unwrap();
-        assert_eq!(of("root"), "ERROR");
+        assert_eq!(level_of("root"), "ERROR");
         levels.change(&[("root", None), ("broker", None)], false).unwrap();
-        assert_eq!(of("broker::api"), "INFO");
+        assert_eq!(level_of("broker::api"), "INFO");
     }
 
     #[test]

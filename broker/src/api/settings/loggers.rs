@@ -10,7 +10,7 @@ use wire::incremental_alter_configs::request::AlterConfigsResource;
 use wire::{ApiKey, ErrorCode, IncrementalAlterConfigsRequest, Message, Reader};
 
 use super::LogLevels;
-use super::resource::Refusal;
+use super::resource::Rejection;
 use crate::api::Body;
 use crate::api::context::RequestContext;
 
@@ -18,10 +18,10 @@ use crate::api::context::RequestContext;
 const DYNAMIC_BROKER_LOGGER: i8 = 6;
 
 /// Whether a request only changes loggers.
-pub(in crate::api) fn is_local(call: &RequestContext, body: &Body) -> bool {
-    call.key == ApiKey::IncrementalAlterConfigs && {
-        let mut reader = Reader::new(Bytes::copy_from_slice(&body.frame[body.at..]));
-        IncrementalAlterConfigsRequest::decode(&mut reader, call.version)
+pub(in crate::api) fn is_local(ctx: &RequestContext, body: &Body) -> bool {
+    ctx.key == ApiKey::IncrementalAlterConfigs && {
+        let mut reader = Reader::new(Bytes::copy_from_slice(&body.frame[body.body_start..]));
+        IncrementalAlterConfigsRequest::decode(&mut reader, ctx.version)
             .is_ok_and(|it| has_only_loggers(&it))
     }
 }
@@ -31,10 +31,10 @@ pub(super) fn has_only_loggers(request: &IncrementalAlterConfigsRequest) -> bool
 }
 
 pub(super) fn describe(
-    call: &RequestContext,
+    ctx: &RequestContext,
     node: &str,
-) -> Result<Vec<DescribeConfigsResourceResult>, Refusal> {
-    let loggers = levels(call, node)?.map(LogLevels::all).unwrap_or_default();
+) -> Result<Vec<DescribeConfigsResourceResult>, Rejection> {
+    let loggers = levels(ctx, node)?.map(LogLevels::all).unwrap_or_default();
     let described = loggers.into_iter().map(|(logger, level)| DescribeConfigsResourceResult {
         name: logger.replace("::", ".").into(),
         value: Some(level.into()),
@@ -47,12 +47,12 @@ pub(super) fn describe(
 }
 
 pub(super) fn alter(
-    call: &RequestContext,
+    ctx: &RequestContext,
     resource: &AlterConfigsResource,
     validate_only: bool,
-) -> Result<(), Refusal> {
-    let invalid = |why: &str| (ErrorCode::InvalidRequest, why.to_owned());
-    let levels = levels(call, &resource.resource_name)?;
+) -> Result<(), Rejection> {
+    let invalid = |reason: &str| (ErrorCode::InvalidRequest, reason.to_owned());
+    let levels = levels(ctx, &resource.resource_name)?;
     let levels =
         levels.ok_or_else(|| invalid("the program that embeds this broker controls its logs"))?;
     let modules = Vec::from_iter(resource.configs.iter().map(|it| it.name.replace('.', "::")));
@@ -64,14 +64,15 @@ pub(super) fn alter(
         }
     });
     let changes: Vec<_> = changes.collect::<Result<_, _>>()?;
-    levels.change(&changes, validate_only).map_err(|why| (ErrorCode::InvalidConfig, why))
+    levels.change(&changes, validate_only).map_err(|reason| (ErrorCode::InvalidConfig, reason))
 }
 
-fn levels<'a>(call: &'a RequestContext, node: &str) -> Result<Option<&'a LogLevels>, Refusal> {
-    let own = call.node().id;
-    if node.parse() != Ok(own.0) {
-        let why = format!("a request for the loggers of broker {node:?} was sent to broker {own}");
-        return Err((ErrorCode::InvalidRequest, why));
+fn levels<'a>(ctx: &'a RequestContext, node: &str) -> Result<Option<&'a LogLevels>, Rejection> {
+    let local_id = ctx.node().id;
+    if node.parse() != Ok(local_id.0) {
+        let reason =
+            format!("a request for the loggers of broker {node:?} was sent to broker {local_id}");
+        return Err((ErrorCode::InvalidRequest, reason));
     }
-    Ok(call.context.apis.log_levels.get().map(|it| &**it))
+    Ok(ctx.context.apis.log_levels.get().map(|it| &**it))
 }

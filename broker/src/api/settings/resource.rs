@@ -8,35 +8,39 @@ use crate::errors::KafkaCode;
 use crate::metadata::CommitError;
 
 /// A code and what to say with it.
-pub(super) type Refusal = (ErrorCode, String);
+pub(super) type Rejection = (ErrorCode, String);
 
 /// Reads type and name of what is to be changed: the controller answers for all brokers.
-pub(super) fn read(code: i8, name: &str) -> Result<Resource, Refusal> {
+pub(super) fn parse(code: i8, name: &str) -> Result<Resource, Rejection> {
     if code == Resource::BROKER_LOGGER {
-        let why = "loggers need an IncrementalAlterConfigs request without other resources";
-        return Err((ErrorCode::InvalidRequest, why.to_owned()));
+        let reason = "loggers need an IncrementalAlterConfigs request without other resources";
+        return Err((ErrorCode::InvalidRequest, reason.to_owned()));
     }
     Resource::parse(code, name).map_err(|error| (ErrorCode::InvalidRequest, error.to_string()))
 }
 
 /// Reads type and name of what is asked about; a broker knows its own settings, and those of all.
-pub(super) fn read_known(code: i8, name: &str, node: BrokerId) -> Result<Resource, Refusal> {
-    match read(code, name)? {
+pub(super) fn parse_describable(
+    code: i8,
+    name: &str,
+    node: BrokerId,
+) -> Result<Resource, Rejection> {
+    match parse(code, name)? {
         Resource::Broker(id) if id != node => {
-            let why = format!("a request for broker {id} was sent to broker {node}");
-            Err((ErrorCode::InvalidRequest, why))
+            let reason = format!("a request for broker {id} was sent to broker {node}");
+            Err((ErrorCode::InvalidRequest, reason))
         }
         resource => Ok(resource),
     }
 }
 
 /// What became of a resource in AlterConfigs.
-pub(super) fn refusal(error: &AlterConfigsError) -> Refusal {
+pub(super) fn rejection(error: &AlterConfigsError) -> Rejection {
     (error.code(), error.to_string())
 }
 
 /// What became of all resources.
-pub(super) fn not_committed(error: &CommitError) -> Refusal {
+pub(super) fn commit_rejection(error: &CommitError) -> Rejection {
     (error.code(), error.to_string())
 }
 
@@ -48,23 +52,23 @@ mod tests {
     use engine::BrokerId;
     use engine::metadata::Resource;
 
-    use super::{read, read_known};
+    use super::{parse, parse_describable};
 
     #[test]
-    fn a_broker_answers_for_itself_and_for_all_and_the_controller_for_every_broker() {
+    fn any_broker_can_be_altered_but_only_the_local_one_described() {
         let node = BrokerId(3);
         let broker = Resource::BROKER;
-        assert_eq!(read_known(broker, "3", node), Ok(Resource::Broker(node)));
-        assert_eq!(read_known(broker, "", node), Ok(Resource::AllBrokers));
+        assert_eq!(parse_describable(broker, "3", node), Ok(Resource::Broker(node)));
+        assert_eq!(parse_describable(broker, "", node), Ok(Resource::AllBrokers));
         for name in ["4", "-1", "three"] {
-            assert!(read_known(broker, name, node).is_err(), "{name}");
+            assert!(parse_describable(broker, name, node).is_err(), "{name}");
         }
-        assert_eq!(read(broker, "4"), Ok(Resource::Broker(BrokerId(4))));
-        assert!(read(broker, "-1").is_err());
+        assert_eq!(parse(broker, "4"), Ok(Resource::Broker(BrokerId(4))));
+        assert!(parse(broker, "-1").is_err());
     }
 
     #[test]
-    fn resources_without_settings_and_without_names_are_refused() {
+    fn unsupported_types_and_empty_names_are_rejected() {
         for (code, name) in [
             (0, "x"),
             (1, "x"),
@@ -74,7 +78,7 @@ mod tests {
             (Resource::GROUP, ""),
             (99, "x"),
         ] {
-            assert!(read(code, name).is_err(), "{code} {name:?}");
+            assert!(parse(code, name).is_err(), "{code} {name:?}");
         }
     }
 }

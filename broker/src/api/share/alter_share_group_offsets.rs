@@ -14,12 +14,12 @@ use super::split;
 use crate::api::context::RequestContext;
 
 pub(crate) async fn handle(
-    call: RequestContext,
+    ctx: RequestContext,
     request: AlterShareGroupOffsetsRequest,
 ) -> AlterShareGroupOffsetsResponse {
-    let (state, mut offsets, mut responses) = (call.state(), BTreeMap::new(), Vec::new());
+    let (state, mut offsets, mut responses) = (ctx.state(), BTreeMap::new(), Vec::new());
     for requested in request.topics {
-        let is_allowed = call.allows(Operation::Read, ResourceType::Topic, &requested.topic_name);
+        let is_allowed = ctx.allows(Operation::Read, ResourceType::Topic, &requested.topic_name);
         let topic = state.image.topic(&requested.topic_name).filter(|_| is_allowed);
         let topic_id = topic.map_or(Uuid::ZERO, |it| it.id);
         let partitions = requested.partitions.iter().map(|it| {
@@ -47,7 +47,7 @@ pub(crate) async fn handle(
         });
     }
     let result =
-        call.groups().share_step(&request.group_id, move |step| step.alter_offsets(&offsets));
+        ctx.groups().share_step(&request.group_id, move |step| step.alter_offsets(&offsets));
     let (responses, error_code, error_message) = split(result.await.map(|()| responses));
     AlterShareGroupOffsetsResponse { error_code, error_message, responses, ..Default::default() }
 }

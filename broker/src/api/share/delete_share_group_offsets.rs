@@ -9,26 +9,26 @@ use super::split;
 use crate::api::context::RequestContext;
 
 pub(crate) async fn handle(
-    call: RequestContext,
+    ctx: RequestContext,
     request: DeleteShareGroupOffsetsRequest,
 ) -> DeleteShareGroupOffsetsResponse {
-    let (responses, error_code, error_message) = split(delete(&call, request).await);
+    let (responses, error_code, error_message) = split(delete(&ctx, request).await);
     DeleteShareGroupOffsetsResponse { error_code, error_message, responses, ..Default::default() }
 }
 
 async fn delete(
-    call: &RequestContext,
+    ctx: &RequestContext,
     request: DeleteShareGroupOffsetsRequest,
 ) -> Result<Vec<TopicResponse>, ShareError> {
-    let state = call.state();
-    let resolve = |name: &str| match call.allows(Operation::Read, ResourceType::Topic, name) {
+    let state = ctx.state();
+    let resolve = |name: &str| match ctx.allows(Operation::Read, ResourceType::Topic, name) {
         true => state.image.topic(name).map(|it| it.id).ok_or(ErrorCode::UnknownTopicOrPartition),
         false => Err(ErrorCode::TopicAuthorizationFailed),
     };
     let resolved: Vec<_> = request.topics.iter().map(|it| resolve(&it.topic_name)).collect();
     let ids = resolved.iter().flatten().copied().collect();
     let deleted =
-        call.groups().share_step(&request.group_id, move |step| step.delete_offsets(&ids)).await?;
+        ctx.groups().share_step(&request.group_id, move |step| step.delete_offsets(&ids)).await?;
     let topics = request.topics.into_iter().zip(resolved).map(|(topic, id)| {
         let (topic_id, error_code, error_message) = split(match id {
             Ok(id) if deleted.contains(&id) => Ok(id),

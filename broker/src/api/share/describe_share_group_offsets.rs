@@ -27,12 +27,12 @@ use crate::errors::KafkaCode;
 use crate::ids::PartitionId;
 
 pub(crate) async fn handle(
-    call: RequestContext,
+    ctx: RequestContext,
     request: DescribeShareGroupOffsetsRequest,
 ) -> DescribeShareGroupOffsetsResponse {
     let (mut groups, mut seen) = (Vec::new(), BTreeSet::new());
     for group in request.groups.into_iter().filter(|it| seen.insert(it.group_id.clone())) {
-        let ((topics, pending), error_code, error_message) = split(describe(&call, &group).await);
+        let ((topics, pending), error_code, error_message) = split(describe(&ctx, &group).await);
         groups.push(GroupResponse {
             group_id: group.group_id,
             topics,
@@ -54,15 +54,15 @@ fn tagged(pending_dead_letters: u64) -> wire::TaggedFields {
 
 /// Also returns the group's pending dead letters, including those of topics that the client may not see.
 async fn describe(
-    call: &RequestContext,
+    ctx: &RequestContext,
     request: &GroupRequest,
 ) -> Result<(Vec<TopicResponse>, u64), ShareError> {
-    if !call.allows(Describe, Group, &request.group_id) {
+    if !ctx.allows(Describe, Group, &request.group_id) {
         return Err(ErrorCode::GroupAuthorizationFailed.into());
     }
-    let (state, id) = (call.state(), request.group_id.clone());
+    let (state, id) = (ctx.state(), request.group_id.clone());
     // As in Kafka, a missing group has no offsets.
-    let positions = call.groups().read(&request.group_id, move |groups| {
+    let positions = ctx.groups().read(&request.group_id, move |groups| {
         let Ok(group) = groups.share_group(&id) else { return Default::default() };
         let pending =
             |it: &Position| group.pending_dead_letters((it.topic_id, it.partition.partition));
@@ -72,21 +72,20 @@ async fn describe(
         positions.await.map_err(|it| it.code())?;
     let by_topic: BTreeMap<&str, &[Position]> = positions
         .chunk_by(|a, b| a.topic_id == b.topic_id)
-        .map(|all| (&*all[0].partition.topic, all))
+        .map(|chunk| (&*chunk[0].partition.topic, chunk))
         .collect();
-    let wanted: Vec<(&str, Vec<i32>)> = match &request.topics {
+    let requested: Vec<(&str, Vec<i32>)> = match &request.topics {
         Some(topics) => topics.iter().map(|it| (&*it.topic_name, it.partitions.clone())).collect(),
         None => {
             let visible =
-                by_topic.iter().filter(|(name, _)| call.would_allow(Describe, Topic, name));
-            visible.map(|(name, all)| (*name, (0..all.len() as i32).collect())).collect()
+                by_topic.iter().filter(|(name, _)| ctx.would_allow(Describe, Topic, name));
+            visible.map(|(name, chunk)| (*name, (0..chunk.len() as i32).collect())).collect()
         }
     };
-    let ends =
-        if call.version >= 1 { end_offsets(call, &positions).await } else { BTreeMap::new() };
-    let state = call.state();
-    let topics = wanted.into_iter().map(|(name, indexes)| {
-        let is_allowed = call.allows(Describe, Topic, name);
+    let ends = if ctx.version >= 1 { end_offsets(ctx, &positions).await } else { BTreeMap::new() };
+    let state = ctx.state();
+    let topics = requested.into_iter().map(|(name, indexes)| {
+        let is_allowed = ctx.allows(Describe, Topic, name);
         let topic = state.image.topic(name).filter(|_| is_allowed);
         let partitions = indexes.into_iter().map(|index| {
             let position =
@@ -125,44 +124,52 @@ fn id_of(position: &Position) -> PartitionId {
 
 /// The high watermarks of the partitions that have a start offset.
 async fn end_offsets(
-    call: &RequestContext,
+    ctx: &RequestContext,
     positions: &[Position],
 ) -> BTreeMap<PartitionId, Offset> {
-    let (state, mut ends) = (call.state(), BTreeMap::new());
+    let (state, mut ends) = (ctx.state(), BTreeMap::new());
     let mut by_leader: BTreeMap<_, Vec<&Position>> = BTreeMap::new();
     for position in positions.iter().filter(|it| it.offset >= 0) {
         let partition =
             state.image.partition(&position.partition.topic, position.partition.partition);
         by_leader.entry(partition.and_then(|it| it.leader)).or_default().push(position);
     }
-    for id in by_leader.remove(&Some(call.node().id)).into_iter().flatten().map(id_of) {
-        let end = call.shard().on_owner(id, move |shard| {
+    for id in by_leader.remove(&Some(ctx.node().id)).into_iter().flatten().map(id_of) {
+        let end = ctx.shard().on_owner(id, move |shard| {
             let replica = shard.share.led_log(id).ok()?;
             let replica = replica.borrow();
-            replica.knows_watermark().then(|| (id, replica.offsets().high_watermark))
+            replica.is_watermark_current().then(|| (id, replica.offsets().high_watermark))
         });
         ends.extend(end.await.flatten());
     }
-    ends.extend(join_all(by_leader.values().map(|led| ask_leader(call, led))).await.concat());
+    ends.extend(
+        join_all(by_leader.values().map(|positions| fetch_end_offsets(ctx, positions)))
+            .await
+            .concat(),
+    );
     ends
 }
 
-async fn ask_leader(call: &RequestContext, led: &[&Position]) -> Vec<(PartitionId, Offset)> {
+async fn fetch_end_offsets(
+    ctx: &RequestContext,
+    positions: &[&Position],
+) -> Vec<(PartitionId, Offset)> {
     let latest = |it: &&Position| ListOffsetsPartition {
         partition_index: it.partition.partition,
         timestamp: -1,
         ..Default::default()
     };
-    let topics = led.chunk_by(|a, b| a.topic_id == b.topic_id).map(|all| ListOffsetsTopic {
-        name: Str::from(&*all[0].partition.topic),
-        partitions: all.iter().map(latest).collect(),
-        ..Default::default()
-    });
+    let topics =
+        positions.chunk_by(|a, b| a.topic_id == b.topic_id).map(|chunk| ListOffsetsTopic {
+            name: Str::from(&*chunk[0].partition.topic),
+            partitions: chunk.iter().map(latest).collect(),
+            ..Default::default()
+        });
     let request =
         ListOffsetsRequest { replica_id: -1, topics: topics.collect(), ..Default::default() };
     let response =
-        call.shard().share.send_to_leader(id_of(led[0]), &request).await.unwrap_or_default();
-    let state = call.state();
+        ctx.shard().share.send_to_leader(id_of(positions[0]), &request).await.unwrap_or_default();
+    let state = ctx.state();
     let topics = response
         .topics
         .iter()

@@ -8,17 +8,17 @@ use super::split;
 use crate::api::context::RequestContext;
 
 pub(crate) async fn handle(
-    call: RequestContext,
+    ctx: RequestContext,
     request: ReadShareGroupStateRequest,
 ) -> ReadShareGroupStateResponse {
-    let (is_broker, mut results) = (call.is_broker(), Vec::new());
+    let (is_broker, mut results) = (ctx.is_broker(), Vec::new());
     for topic in request.topics {
         let mut result = ReadStateResult { topic_id: topic.topic_id, ..Default::default() };
         for it in topic.partitions {
             let (key, epoch) = ((topic.topic_id, it.partition), LeaderEpoch(it.leader_epoch));
             let ((state_epoch, snapshot), error_code, error_message) = split(match is_broker {
                 true => {
-                    call.groups()
+                    ctx.groups()
                         .share_step(&request.group_id, move |step| step.claim(key, epoch))
                         .await
                 }

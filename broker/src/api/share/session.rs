@@ -28,11 +28,11 @@ pub(in crate::api) struct SessionOwner {
 }
 
 impl SessionOwner {
-    pub(super) fn of(call: &RequestContext) -> &Self {
-        call.context.share_sessions.get_or_init(|| Self {
-            connection: call.context.apis.share_sessions().connect(),
-            apis: Arc::clone(&call.context.apis),
-            shards: call.shard().router.clone(),
+    pub(super) fn for_request(ctx: &RequestContext) -> &Self {
+        ctx.context.share_sessions.get_or_init(|| Self {
+            connection: ctx.context.apis.share_sessions().connect(),
+            apis: Arc::clone(&ctx.context.apis),
+            shards: ctx.shard().router.clone(),
         })
     }
 }
@@ -46,8 +46,8 @@ impl Drop for SessionOwner {
 }
 
 /// Releases the locks of a session that its member has closed.
-pub(super) fn close(call: &RequestContext, session: &SessionKey) {
-    release(&call.shard().router, session, Some(call.now().tick));
+pub(super) fn close(ctx: &RequestContext, session: &SessionKey) {
+    release(&ctx.shard().router, session, Some(ctx.now().tick));
 }
 
 fn release(shards: &Router<Shard>, session: &SessionKey, closed_at: Option<std::time::Duration>) {
@@ -64,13 +64,13 @@ fn release(shards: &Router<Shard>, session: &SessionKey, closed_at: Option<std::
 
 /// Validates and authorizes the ids of a request.
 pub(super) fn identify(
-    call: &RequestContext,
+    ctx: &RequestContext,
     group: Option<&Str>,
     member: Option<&Str>,
 ) -> Result<SessionKey, ShareError> {
     let [group, member] = [group, member].map(|it| it.map_or("", Str::as_str));
-    check_enabled(&call.state().image)?;
-    if !call.allows(Operation::Read, ResourceType::Group, group) {
+    check_enabled(&ctx.state().image)?;
+    if !ctx.allows(Operation::Read, ResourceType::Group, group) {
         return Err(ErrorCode::GroupAuthorizationFailed.into());
     }
     check_id("group id", group)?;
@@ -78,21 +78,21 @@ pub(super) fn identify(
     Ok(SessionKey { group: group.into(), member: member.into() })
 }
 
-pub(super) fn lock_timeout_ms(call: &RequestContext, session: &SessionKey) -> i32 {
-    call.state().group_settings(&session.group).share_record_lock_duration_ms
+pub(super) fn lock_timeout_ms(ctx: &RequestContext, session: &SessionKey) -> i32 {
+    ctx.state().group_settings(&session.group).share_record_lock_duration_ms
 }
 
 /// Runs before every use of a partition, so ACL changes apply to open sessions.
 pub(super) fn resolve(
-    call: &RequestContext,
+    ctx: &RequestContext,
     (topic, index): PartitionKey,
 ) -> Result<PartitionId, ErrorCode> {
-    let state = call.state();
-    let known = state.image.topic_by_id(topic).ok_or(ErrorCode::UnknownTopicId)?;
-    if !call.allows(Operation::Read, ResourceType::Topic, &known.name) {
+    let state = ctx.state();
+    let metadata = state.image.topic_by_id(topic).ok_or(ErrorCode::UnknownTopicId)?;
+    if !ctx.allows(Operation::Read, ResourceType::Topic, &metadata.name) {
         return Err(ErrorCode::TopicAuthorizationFailed);
     }
-    known
+    metadata
         .partition(index)
         .map(|_| PartitionId { topic, index })
         .ok_or(ErrorCode::UnknownTopicOrPartition)
@@ -100,7 +100,7 @@ pub(super) fn resolve(
 
 /// Applies acknowledgements in memory. A partition that is acknowledged twice gets an error.
 pub(super) async fn acknowledge(
-    call: &RequestContext,
+    ctx: &RequestContext,
     session: &SessionKey,
     partitions: impl Iterator<Item = (PartitionKey, Result<Acknowledgements, ShareError>)>,
 ) -> ByPartition<Stored> {
@@ -115,11 +115,9 @@ pub(super) async fn acknowledge(
     let mut applied = ByPartition::new();
     for (key, acks) in distinct {
         let result = async {
-            let (id, acks, session) = (resolve(call, key)?, acks?, session.clone());
-            let result = call
-                .shard()
-                .share
-                .on_owner(id, move |owner| owner.acknowledge(id, &session, &acks));
+            let (id, acks, session) = (resolve(ctx, key)?, acks?, session.clone());
+            let result =
+                ctx.shard().share.on_owner(id, move |owner| owner.acknowledge(id, &session, &acks));
             result.await.ok_or(ErrorCode::NotLeaderOrFollower)?
         };
         applied.insert(key, result.await);
@@ -128,10 +126,7 @@ pub(super) async fn acknowledge(
 }
 
 /// Waits until acknowledgements are stored. After a timeout or a change of leader they may still take effect.
-pub(super) async fn confirm(
-    call: &RequestContext,
-    applied: ByPartition<Stored>,
-) -> ByPartition<()> {
+pub(super) async fn confirm(ctx: &RequestContext, applied: ByPartition<Stored>) -> ByPartition<()> {
     let mut confirmed = ByPartition::new();
     for (key, stored) in applied {
         let result = match stored {
@@ -139,7 +134,7 @@ pub(super) async fn confirm(
             Ok(stored) => tokio::select! {
                 biased;
                 result = stored => result.map_err(|_| ErrorCode::NotLeaderOrFollower.into()),
-                () = call.node().world.clock.sleep_until(call.began + SHARE_WRITE_TIMEOUT) => {
+                () = ctx.node().world.clock.sleep_until(ctx.received_at + SHARE_WRITE_TIMEOUT) => {
                     Err(ErrorCode::RequestTimedOut.into())
                 }
             },

@@ -8,22 +8,22 @@ use wire::{ShareAcknowledgeRequest, ShareAcknowledgeResponse};
 
 use super::{session, split};
 use crate::api::context::RequestContext;
-use crate::api::data::leader_hint::Leaders;
+use crate::api::data::leader_hint::LeaderHints;
 
 pub(crate) async fn handle(
-    call: RequestContext,
+    ctx: RequestContext,
     request: ShareAcknowledgeRequest,
 ) -> ShareAcknowledgeResponse {
-    let (response, error_code, error_message) = split(acknowledge(&call, &request).await);
+    let (response, error_code, error_message) = split(acknowledge(&ctx, &request).await);
     ShareAcknowledgeResponse { error_code, error_message, ..response }
 }
 
 async fn acknowledge(
-    call: &RequestContext,
+    ctx: &RequestContext,
     request: &ShareAcknowledgeRequest,
 ) -> Result<ShareAcknowledgeResponse, ShareError> {
-    let key = session::identify(call, request.group_id.as_ref(), request.member_id.as_ref())?;
-    call.context.apis.share_sessions().advance(&key, request.share_session_epoch)?;
+    let key = session::identify(ctx, request.group_id.as_ref(), request.member_id.as_ref())?;
+    ctx.context.apis.share_sessions().advance(&key, request.share_session_epoch)?;
     let acks = request.topics.iter().flat_map(|topic| {
         topic.partitions.iter().map(|partition| {
             let batches = partition
@@ -36,20 +36,20 @@ async fn acknowledge(
             )
         })
     });
-    let applied = session::acknowledge(call, &key, acks).await;
+    let applied = session::acknowledge(ctx, &key, acks).await;
     if request.share_session_epoch == CLOSE_EPOCH {
-        session::close(call, &key);
+        session::close(ctx, &key);
     }
-    let results = session::confirm(call, applied).await;
+    let results = session::confirm(ctx, applied).await;
 
-    let (mut response, mut leaders) = (ShareAcknowledgeResponse::default(), Leaders::default());
+    let (mut response, mut leaders) = (ShareAcknowledgeResponse::default(), LeaderHints::default());
     for topic in &request.topics {
         let topic_id = topic.topic_id;
         let partitions = topic.partitions.iter().map(|it| {
             let partition_index = it.partition_index;
             let ((), error_code, error_message) =
                 split(results.get(&(topic_id, partition_index)).cloned().unwrap_or(Ok(())));
-            let hint = leaders.hint(call, ("", topic_id, partition_index), error_code);
+            let hint = leaders.hint(ctx, ("", topic_id, partition_index), error_code);
             let (leader_id, leader_epoch) = hint.map_or((-1, -1), |it| (it.leader, it.epoch));
             let current_leader = LeaderIdAndEpoch { leader_id, leader_epoch, ..Default::default() };
             PartitionData {
@@ -70,8 +70,8 @@ async fn acknowledge(
         .endpoints()
         .map(|(node_id, host, port)| NodeEndpoint { node_id, host, port, ..Default::default() })
         .collect();
-    if call.version >= 2 {
-        response.acquisition_lock_timeout_ms = session::lock_timeout_ms(call, &key);
+    if ctx.version >= 2 {
+        response.acquisition_lock_timeout_ms = session::lock_timeout_ms(ctx, &key);
     }
     Ok(response)
 }

@@ -13,14 +13,14 @@ use crate::api::context::RequestContext;
 use crate::errors::KafkaCode;
 
 pub(crate) async fn handle(
-    call: RequestContext,
+    ctx: RequestContext,
     request: ShareGroupDescribeRequest,
 ) -> ShareGroupDescribeResponse {
-    let (mut groups, mut seen) = (Vec::new(), BTreeSet::new());
-    for group_id in request.group_ids.into_iter().filter(|id| seen.insert(id.clone())) {
-        let (group, error_code, error_message) = split(describe(&call, &group_id).await);
+    let (mut groups, mut distinct) = (Vec::new(), BTreeSet::new());
+    for group_id in request.group_ids.into_iter().filter(|id| distinct.insert(id.clone())) {
+        let (group, error_code, error_message) = split(describe(&ctx, &group_id).await);
         let is_requested = request.include_authorized_operations && error_code == 0;
-        let authorized_operations = call.authorized_operations(is_requested, Group, &group_id);
+        let authorized_operations = ctx.authorized_operations(is_requested, Group, &group_id);
         groups.push(DescribedGroup {
             group_id,
             error_code,
@@ -32,17 +32,17 @@ pub(crate) async fn handle(
     ShareGroupDescribeResponse { groups, ..Default::default() }
 }
 
-async fn describe(call: &RequestContext, id: &Str) -> Result<DescribedGroup, ShareError> {
-    if !call.allows(Describe, Group, id) {
+async fn describe(ctx: &RequestContext, id: &Str) -> Result<DescribedGroup, ShareError> {
+    if !ctx.allows(Describe, Group, id) {
         return Err(ErrorCode::GroupAuthorizationFailed.into());
     }
-    let (state, owned) = (call.state(), id.clone());
-    let group = call
+    let (state, owned) = (ctx.state(), id.clone());
+    let group = ctx
         .groups()
         .read(id, move |groups| groups.share_group(&owned).map(|it| it.describe(&state.image)));
     let group = group.await.map_err(|it| it.code())??;
     let mut topics = group.members.iter().flat_map(|it| &it.assignment.topic_partitions);
-    if !topics.all(|it| call.allows(Describe, Topic, &it.topic_name)) {
+    if !topics.all(|it| ctx.allows(Describe, Topic, &it.topic_name)) {
         return Err(ErrorCode::TopicAuthorizationFailed.into());
     }
     Ok(group)

@@ -7,13 +7,13 @@ use crate::api::context::RequestContext;
 use crate::api::group::join_group::java_address;
 
 pub(crate) async fn handle(
-    call: RequestContext,
+    ctx: RequestContext,
     request: ShareGroupHeartbeatRequest,
 ) -> ShareGroupHeartbeatResponse {
-    let (group, client_id) = (request.group_id.clone(), call.client_id.clone().unwrap_or_default());
-    let host = java_address(call.context.peer.ip());
+    let (group, client_id) = (request.group_id.clone(), ctx.client_id.clone().unwrap_or_default());
+    let host = java_address(ctx.context.peer.ip());
     let result =
-        call.groups().share_step(&group, move |step| step.heartbeat(&request, &client_id, &host));
+        ctx.groups().share_step(&group, move |step| step.heartbeat(&request, &client_id, &host));
     let (response, error_code, error_message) = split(result.await);
     ShareGroupHeartbeatResponse { error_code, error_message, ..response }
 }

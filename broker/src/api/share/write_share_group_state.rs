@@ -8,10 +8,10 @@ use super::split;
 use crate::api::context::RequestContext;
 
 pub(crate) async fn handle(
-    call: RequestContext,
+    ctx: RequestContext,
     request: WriteShareGroupStateRequest,
 ) -> WriteShareGroupStateResponse {
-    let (is_broker, mut results) = (call.is_broker(), Vec::new());
+    let (is_broker, mut results) = (ctx.is_broker(), Vec::new());
     for topic in request.topics {
         let mut result = WriteStateResult { topic_id: topic.topic_id, ..Default::default() };
         for it in topic.partitions {
@@ -24,7 +24,7 @@ pub(crate) async fn handle(
                 _ if !is_broker => Err(ErrorCode::ClusterAuthorizationFailed.into()),
                 None => Err(ShareError::invalid("inconsistent state batches")),
                 Some(snapshot) => {
-                    call.groups()
+                    ctx.groups()
                         .share_step(&request.group_id, move |step| {
                             step.store(key, version, snapshot)
                         })

@@ -31,20 +31,20 @@ impl Telemetry {
 }
 
 /// What the client of a request must push. It is computed each time, so a client that does not push costs no memory.
-fn assignment(call: &RequestContext, instance: Uuid) -> Assignment {
+fn assignment(ctx: &RequestContext, instance: Uuid) -> Assignment {
     let subscriptions = {
-        let mut cached = lock(&call.context.apis.telemetry.subscriptions);
-        let image = &call.state().image;
+        let mut cached = lock(&ctx.context.apis.telemetry.subscriptions);
+        let image = &ctx.state().image;
         if !cached.is_current(image.subscriptions()) {
-            *cached = Arc::new(Subscriptions::of(image.subscriptions()));
+            *cached = Arc::new(Subscriptions::from_image(image.subscriptions()));
         }
         Arc::clone(&cached)
     };
     subscriptions.assign(&ClientInfo {
         instance,
-        client_id: call.client_id.as_deref().unwrap_or_default(),
-        software: call.context.software(),
-        address: call.context.peer,
+        client_id: ctx.client_id.as_deref().unwrap_or_default(),
+        software: ctx.context.software(),
+        address: ctx.context.peer,
     })
 }
 

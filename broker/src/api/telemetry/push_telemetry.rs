@@ -15,26 +15,26 @@ const TOO_LARGE: Refusal = (ErrorCode::TelemetryTooLarge, "too_large");
 const MALFORMED: Refusal = (ErrorCode::InvalidRecord, "invalid");
 
 pub(crate) async fn handle(
-    call: RequestContext,
+    ctx: RequestContext,
     request: PushTelemetryRequest,
 ) -> PushTelemetryResponse {
-    let (code, result) = accept(&call, &request).err().unwrap_or((ErrorCode::None, "accepted"));
-    *call.context.apis.telemetry.pushes().entry(result).or_default() += 1;
+    let (code, result) = accept(&ctx, &request).err().unwrap_or((ErrorCode::None, "accepted"));
+    *ctx.context.apis.telemetry.pushes().entry(result).or_default() += 1;
     PushTelemetryResponse { error_code: code.number(), ..Default::default() }
 }
 
-fn accept(call: &RequestContext, request: &PushTelemetryRequest) -> Result<(), Refusal> {
+fn accept(ctx: &RequestContext, request: &PushTelemetryRequest) -> Result<(), Refusal> {
     if request.client_instance_id.is_zero() {
         return Err(refusal(&PushError::InvalidInstance));
     }
-    let assignment = assignment(call, request.client_instance_id);
+    let assignment = assignment(ctx, request.client_instance_id);
     if assignment.id != request.subscription_id {
         return Err((ErrorCode::UnknownSubscriptionId, "outdated"));
     }
     let codec = Codec::from_bits(request.compression_type.into()).ok();
     let codec = codec.filter(|it| it.bits() == i16::from(request.compression_type));
     let codec = codec.ok_or((ErrorCode::UnsupportedCompressionType, "invalid"))?;
-    let state = call.state();
+    let state = ctx.state();
     let limits = &state.settings.telemetry;
     let output_max = limits.max_bytes as usize;
     if request.metrics.len() > output_max {
@@ -45,13 +45,13 @@ fn accept(call: &RequestContext, request: &PushTelemetryRequest) -> Result<(), R
     }
     let push = Push {
         instance: request.client_instance_id,
-        client_id: call.client_id.as_deref().unwrap_or_default(),
-        principal: call.context.session.identity().principal,
-        is_restricted: !call.is_unrestricted(),
+        client_id: ctx.client_id.as_deref().unwrap_or_default(),
+        principal: ctx.context.session.identity().principal,
+        is_restricted: !ctx.is_unrestricted(),
         assignment: &assignment,
         is_terminating: request.terminating,
     };
-    let (telemetry, now) = (&call.context.apis.telemetry, call.began);
+    let (telemetry, now) = (&ctx.context.apis.telemetry, ctx.received_at);
     telemetry.metrics().check(&push, now).map_err(|it| refusal(&it))?;
     // Clients do not compress an empty message.
     let codec = if request.metrics.is_empty() { Codec::None } else { codec };

@@ -7,26 +7,26 @@ use wire::alter_partition_reassignments::response::{
 use wire::{AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse};
 
 use super::super::context::RequestContext;
-use super::super::{number, text};
+use super::super::{error_message, error_number};
 use super::by_topic::by_topic;
 use crate::errors::KafkaCode;
 
 pub(crate) async fn handle(
-    call: RequestContext,
+    ctx: RequestContext,
     request: AlterPartitionReassignmentsRequest,
 ) -> AlterPartitionReassignmentsResponse {
-    let asked: Vec<Reassignment> = read(&request);
+    let reassignments: Vec<Reassignment> = parse(&request);
     let allow_replication_factor_change = request.allow_replication_factor_change;
-    let decided = call
+    let decision = ctx
         .controller()
         .control
-        .decide(move |c| c.alter_reassignments(asked, allow_replication_factor_change));
+        .decide(move |c| c.alter_reassignments(reassignments, allow_replication_factor_change));
     let empty = AlterPartitionReassignmentsResponse {
         allow_replication_factor_change,
         error_message: None,
         ..Default::default()
     };
-    match decided.await {
+    match decision.await {
         Ok(results) => {
             let topics = by_topic(results).into_iter();
             let responses = topics.map(|(name, partitions)| ReassignableTopicResponse {
@@ -37,14 +37,14 @@ pub(crate) async fn handle(
             AlterPartitionReassignmentsResponse { responses: responses.collect(), ..empty }
         }
         Err(error) => AlterPartitionReassignmentsResponse {
-            error_code: number(error.code()),
-            error_message: text(&error),
+            error_code: error_number(error.code()),
+            error_message: error_message(&error),
             ..empty
         },
     }
 }
 
-fn read(request: &AlterPartitionReassignmentsRequest) -> Vec<Reassignment> {
+fn parse(request: &AlterPartitionReassignmentsRequest) -> Vec<Reassignment> {
     let partitions = request.topics.iter().flat_map(|topic| {
         topic.partitions.iter().map(|partition| Reassignment {
             topic: topic.name.to_string(),
@@ -61,8 +61,8 @@ fn describe(
     let error = result.err();
     ReassignablePartitionResponse {
         partition_index,
-        error_code: error.as_ref().map_or(0, |error| number(error.code())),
-        error_message: error.as_ref().and_then(text),
+        error_code: error.as_ref().map_or(0, |error| error_number(error.code())),
+        error_message: error.as_ref().and_then(error_message),
         ..Default::default()
     }
 }

@@ -8,29 +8,29 @@ use wire::alter_replica_log_dirs::response::{
 use wire::{AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse, ErrorCode};
 
 use super::super::context::RequestContext;
-use super::super::number;
+use super::super::error_number;
 
 pub(crate) async fn handle(
-    call: RequestContext,
+    ctx: RequestContext,
     request: AlterReplicaLogDirsRequest,
 ) -> AlterReplicaLogDirsResponse {
-    let (state, mut results) = (call.state(), Vec::new());
+    let (state, mut results) = (ctx.state(), Vec::new());
     for dir in request.dirs {
-        let exists = Path::new(&*dir.path) == call.logs().log_dir.path();
+        let exists = Path::new(&*dir.path) == ctx.logs().log_dir.path();
         for topic in dir.topics {
-            let known = state.image.topic(&topic.name);
+            let metadata = state.image.topic(&topic.name);
             let partitions = topic.partitions.iter().map(|&partition_index| {
-                let code = match known.and_then(|topic| topic.partition(partition_index)) {
+                let code = match metadata.and_then(|topic| topic.partition(partition_index)) {
                     _ if !exists => ErrorCode::LogDirNotFound,
                     None => ErrorCode::UnknownTopicOrPartition,
-                    Some(partition) if partition.replicas.contains(&call.node().id) => {
+                    Some(partition) if partition.replicas.contains(&ctx.node().id) => {
                         ErrorCode::None
                     }
                     Some(_) => ErrorCode::ReplicaNotAvailable,
                 };
                 AlterReplicaLogDirPartitionResult {
                     partition_index,
-                    error_code: number(code),
+                    error_code: error_number(code),
                     ..Default::default()
                 }
             });

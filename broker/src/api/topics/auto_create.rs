@@ -9,8 +9,8 @@ use super::super::context::RequestContext;
 
 /// Has the controller create topics. Gives those that are still not there, and why.
 pub(in crate::api) async fn create(
-    call: &RequestContext,
+    ctx: &RequestContext,
     names: impl IntoIterator<Item = String>,
 ) -> BTreeMap<String, (ErrorCode, String)> {
-    call.shard().channel.create_topics(&call.state(), names).await
+    ctx.shard().channel.create_topics(&ctx.state(), names).await
 }

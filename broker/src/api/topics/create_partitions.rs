@@ -6,18 +6,18 @@ use wire::create_partitions::response::CreatePartitionsTopicResult;
 use wire::{CreatePartitionsRequest, CreatePartitionsResponse, Str};
 
 use super::super::context::RequestContext;
-use super::super::{number, text};
+use super::super::{error_message, error_number};
 use crate::errors::KafkaCode;
 
 pub(crate) async fn handle(
-    call: RequestContext,
+    ctx: RequestContext,
     request: CreatePartitionsRequest,
 ) -> CreatePartitionsResponse {
-    let asked: Vec<NewPartitions> = request.topics.iter().map(read).collect();
+    let requested: Vec<NewPartitions> = request.topics.iter().map(parse).collect();
     let validate_only = request.validate_only;
-    let decided =
-        call.controller().control.decide(move |c| c.create_partitions(asked, validate_only));
-    let results = match decided.await {
+    let decision =
+        ctx.controller().control.decide(move |c| c.create_partitions(requested, validate_only));
+    let results = match decision.await {
         Ok(results) => {
             let results = results.into_iter();
             results.map(|(name, result)| describe(Str::from(name), result.err().as_ref())).collect()
@@ -30,13 +30,13 @@ pub(crate) async fn handle(
     CreatePartitionsResponse { results, ..Default::default() }
 }
 
-fn read(topic: &CreatePartitionsTopic) -> NewPartitions {
+fn parse(topic: &CreatePartitionsTopic) -> NewPartitions {
     let assignments = topic.assignments.as_ref();
     NewPartitions {
         topic: topic.name.to_string(),
         count: topic.count,
         assignments: assignments
-            .map(|assignments| assignments.iter().map(|one| one.broker_ids.clone()).collect()),
+            .map(|assignments| assignments.iter().map(|it| it.broker_ids.clone()).collect()),
     }
 }
 
@@ -46,8 +46,8 @@ where
 {
     CreatePartitionsTopicResult {
         name,
-        error_code: error.map_or(0, |error| number(error.code())),
-        error_message: error.and_then(|error| text(error)),
+        error_code: error.map_or(0, |error| error_number(error.code())),
+        error_message: error.and_then(|error| error_message(error)),
         ..Default::default()
     }
 }

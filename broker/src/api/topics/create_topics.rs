@@ -4,11 +4,11 @@
 use wire::{CreateTopicsRequest, CreateTopicsResponse};
 
 use super::super::context::RequestContext;
-use crate::controller::Ask;
+use crate::controller::ControllerRequest;
 
 pub(crate) async fn handle(
-    call: RequestContext,
+    ctx: RequestContext,
     request: CreateTopicsRequest,
 ) -> CreateTopicsResponse {
-    request.answer(call.controller()).await
+    request.handle(ctx.controller()).await
 }

@@ -9,7 +9,7 @@ use wire::delete_topics::response::DeletableTopicResult;
 use wire::{DeleteTopicsRequest, DeleteTopicsResponse, ErrorCode, Str};
 
 use super::super::context::RequestContext;
-use super::super::{number, text};
+use super::super::{error_message, error_number};
 use crate::errors::KafkaCode;
 
 /// Topics are named by name or id, from here on.
@@ -19,45 +19,46 @@ const IDS_SINCE: i16 = 6;
 const RELEASE_TIME_MAX: Duration = Duration::from_secs(1);
 
 pub(crate) async fn handle(
-    call: RequestContext,
+    ctx: RequestContext,
     request: DeleteTopicsRequest,
 ) -> DeleteTopicsResponse {
-    let asked: Vec<DeleteTopicState> = if call.version >= IDS_SINCE {
+    let requested: Vec<DeleteTopicState> = if ctx.version >= IDS_SINCE {
         request.topics
     } else {
         let names = request.topic_names.into_iter();
         names.map(|name| DeleteTopicState { name: Some(name), ..Default::default() }).collect()
     };
-    let mut refs = Vec::with_capacity(asked.len());
-    let mut responses = Vec::with_capacity(asked.len());
-    for topic in &asked {
-        match read(topic) {
+    let mut refs = Vec::with_capacity(requested.len());
+    let mut responses = Vec::with_capacity(requested.len());
+    for topic in &requested {
+        match parse(topic) {
             Ok(topic) => refs.push(topic),
-            Err(why) => responses.push(refuse(topic, ErrorCode::InvalidRequest, why)),
+            Err(reason) => responses.push(error_result(topic, ErrorCode::InvalidRequest, reason)),
         }
     }
-    match call.controller().control.decide(move |c| c.delete_topics(refs)).await {
+    match ctx.controller().control.decide(move |c| c.delete_topics(refs)).await {
         Ok(deleted) => {
-            let gone: Vec<_> = deleted.iter().filter(|topic| topic.result.is_ok()).collect();
-            let (client, client_id) = (call.context.peer.ip(), call.client_id.as_deref());
-            for topic in &gone {
+            let succeeded: Vec<_> = deleted.iter().filter(|topic| topic.result.is_ok()).collect();
+            let (client, client_id) = (ctx.context.peer.ip(), ctx.client_id.as_deref());
+            for topic in &succeeded {
                 tracing::info!(topic = topic.name.as_deref(), %client, client_id, "deleted a topic");
             }
-            let ids: Vec<TopicId> = gone.iter().map(|topic| topic.id).collect();
-            let asked = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
+            let ids: Vec<TopicId> = succeeded.iter().map(|topic| topic.id).collect();
+            let requested = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
             // A client that creates the topic again at once finds its folders free.
-            call.logs().folders_released(&ids, asked.min(RELEASE_TIME_MAX)).await;
+            ctx.logs().wait_for_dirs_released(&ids, requested.min(RELEASE_TIME_MAX)).await;
             responses.extend(deleted.into_iter().map(describe));
         }
         Err(error) => {
-            let named = asked.iter().filter(|topic| read(topic).is_ok());
-            responses.extend(named.map(|topic| refuse(topic, error.code(), &error.to_string())));
+            let valid = requested.iter().filter(|topic| parse(topic).is_ok());
+            responses
+                .extend(valid.map(|topic| error_result(topic, error.code(), &error.to_string())));
         }
     }
     DeleteTopicsResponse { responses, ..Default::default() }
 }
 
-fn read(topic: &DeleteTopicState) -> Result<TopicRef, &'static str> {
+fn parse(topic: &DeleteTopicState) -> Result<TopicRef, &'static str> {
     match (&topic.name, topic.topic_id.is_zero()) {
         (Some(name), true) => Ok(TopicRef::Name(name.to_string())),
         (None, false) => Ok(TopicRef::Id(topic.topic_id)),
@@ -66,12 +67,12 @@ fn read(topic: &DeleteTopicState) -> Result<TopicRef, &'static str> {
     }
 }
 
-fn refuse(topic: &DeleteTopicState, code: ErrorCode, why: &str) -> DeletableTopicResult {
+fn error_result(topic: &DeleteTopicState, code: ErrorCode, reason: &str) -> DeletableTopicResult {
     DeletableTopicResult {
         name: topic.name.clone(),
         topic_id: topic.topic_id,
-        error_code: number(code),
-        error_message: Some(Str::from(why)),
+        error_code: error_number(code),
+        error_message: Some(Str::from(reason)),
         ..Default::default()
     }
 }
@@ -86,8 +87,8 @@ fn describe(deleted: DeletedTopic) -> DeletableTopicResult {
         Err(error) => DeletableTopicResult {
             name,
             topic_id: id,
-            error_code: number(error.code()),
-            error_message: text(&error),
+            error_code: error_number(error.code()),
+            error_message: error_message(&error),
             ..Default::default()
         },
     }
@@ -98,18 +99,18 @@ mod tests {
     use wire::delete_topics::request::DeleteTopicState;
     use wire::{Str, Uuid};
 
-    use super::read;
+    use super::parse;
 
     #[test]
-    fn a_topic_is_named_in_exactly_one_way() {
-        let named = |name: Option<&'static str>, id| DeleteTopicState {
+    fn topic_needs_either_a_name_or_an_id() {
+        let topic = |name: Option<&'static str>, id| DeleteTopicState {
             name: name.map(Str::from_static),
             topic_id: Uuid([id; 16]),
             ..Default::default()
         };
-        assert!(read(&named(Some("a"), 0)).is_ok());
-        assert!(read(&named(None, 1)).is_ok());
-        assert!(read(&named(Some("a"), 1)).is_err());
-        assert!(read(&named(None, 0)).is_err());
+        assert!(parse(&topic(Some("a"), 0)).is_ok());
+        assert!(parse(&topic(None, 1)).is_ok());
+        assert!(parse(&topic(Some("a"), 1)).is_err());
+        assert!(parse(&topic(None, 0)).is_err());
     }
 }

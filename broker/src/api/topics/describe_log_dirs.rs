@@ -17,16 +17,16 @@ use crate::ids::PartitionId;
 use crate::metadata::State;
 
 pub(crate) async fn handle(
-    call: RequestContext,
+    ctx: RequestContext,
     request: DescribeLogDirsRequest,
 ) -> DescribeLogDirsResponse {
-    let state = call.state();
-    let sizes = call.replicas().router.partition_sizes().await;
-    let wanted = request.topics.as_deref().map(wanted);
-    let (total_bytes, usable_bytes) = space(&call).await;
+    let state = ctx.state();
+    let sizes = ctx.replicas().router.partition_sizes().await;
+    let filter = request.topics.as_deref().map(partition_filter);
+    let (total_bytes, usable_bytes) = disk_space(&ctx).await;
     let result = DescribeLogDirsResult {
-        log_dir: Str::from(&*call.logs().log_dir.path().to_string_lossy()),
-        topics: describe(&call, &state, &sizes, wanted.as_ref()),
+        log_dir: Str::from(&*ctx.logs().log_dir.path().to_string_lossy()),
+        topics: describe(&ctx, &state, &sizes, filter.as_ref()),
         total_bytes,
         usable_bytes,
         // Cordoning (KIP-1066) arrives later.
@@ -37,10 +37,10 @@ pub(crate) async fn handle(
 }
 
 type Sizes = BTreeMap<PartitionId, u64>;
-type Wanted<'r> = BTreeSet<(&'r str, i32)>;
+type PartitionFilter<'r> = BTreeSet<(&'r str, i32)>;
 
 /// The partitions that are asked for.
-fn wanted(topics: &[DescribableLogDirTopic]) -> Wanted<'_> {
+fn partition_filter(topics: &[DescribableLogDirTopic]) -> PartitionFilter<'_> {
     topics
         .iter()
         .flat_map(|topic| topic.partitions.iter().map(|index| (&*topic.topic, *index)))
@@ -48,9 +48,9 @@ fn wanted(topics: &[DescribableLogDirTopic]) -> Wanted<'_> {
 }
 
 /// Size of the volume and what is left of it; -1 if the system does not tell.
-async fn space(call: &RequestContext) -> (i64, i64) {
-    let (disk, path) = (Arc::clone(&call.node().world.disk), call.logs().log_dir.path().to_owned());
-    let tasks = Arc::clone(&call.node().world.tasks);
+async fn disk_space(ctx: &RequestContext) -> (i64, i64) {
+    let (disk, path) = (Arc::clone(&ctx.node().world.disk), ctx.logs().log_dir.path().to_owned());
+    let tasks = Arc::clone(&ctx.node().world.tasks);
     let bytes = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX);
     match blocking(&*tasks, Pool::Files, move || disk.space(&path)).await {
         Ok(space) => (bytes(space.total), bytes(space.available)),
@@ -63,18 +63,18 @@ async fn space(call: &RequestContext) -> (i64, i64) {
 
 /// Every partition that this broker holds; one that was never used takes no bytes.
 fn describe(
-    call: &RequestContext,
+    ctx: &RequestContext,
     state: &State,
     sizes: &Sizes,
-    wanted: Option<&Wanted<'_>>,
+    filter: Option<&PartitionFilter<'_>>,
 ) -> Vec<DescribeLogDirsTopic> {
     let mut topics = Vec::new();
     for topic in state.image.topics() {
-        let held = (0..).zip(&topic.partitions).filter(|(index, partition)| {
-            partition.replicas.contains(&call.node().id)
-                && wanted.is_none_or(|wanted| wanted.contains(&(&*topic.name, *index)))
+        let hosted = (0..).zip(&topic.partitions).filter(|(index, partition)| {
+            partition.replicas.contains(&ctx.node().id)
+                && filter.is_none_or(|filter| filter.contains(&(&*topic.name, *index)))
         });
-        let partitions: Vec<DescribeLogDirsPartition> = held
+        let partitions: Vec<DescribeLogDirsPartition> = hosted
             .map(|(index, _)| {
                 let size = sizes.get(&PartitionId { topic: topic.id, index });
                 DescribeLogDirsPartition {

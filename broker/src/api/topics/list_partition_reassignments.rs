@@ -9,25 +9,25 @@ use wire::list_partition_reassignments::response::{
 use wire::{ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse};
 
 use super::super::context::RequestContext;
-use super::super::{number, text};
+use super::super::{error_message, error_number};
 use super::by_topic::by_topic;
 use crate::errors::KafkaCode;
 
 pub(crate) async fn handle(
-    call: RequestContext,
+    ctx: RequestContext,
     request: ListPartitionReassignmentsRequest,
 ) -> ListPartitionReassignmentsResponse {
     let empty = ListPartitionReassignmentsResponse { error_message: None, ..Default::default() };
     // Asked of the controller, so that what was begun before is among it.
-    let listed = call.controller().control.decide(move |controller| {
+    let decision = ctx.controller().control.decide(move |controller| {
         let reply = list(controller.image, request.topics.as_deref());
         Decision { records: Vec::new(), reply }
     });
-    match listed.await {
+    match decision.await {
         Ok(topics) => ListPartitionReassignmentsResponse { topics, ..empty },
         Err(error) => ListPartitionReassignmentsResponse {
-            error_code: number(error.code()),
-            error_message: text(&error),
+            error_code: error_number(error.code()),
+            error_message: error_message(&error),
             ..empty
         },
     }
@@ -36,20 +36,21 @@ pub(crate) async fn handle(
 /// Those of them that were `asked` for, or all.
 fn list(
     image: &Image,
-    asked: Option<&[ListPartitionReassignmentsTopics]>,
+    requested: Option<&[ListPartitionReassignmentsTopics]>,
 ) -> Vec<OngoingTopicReassignment> {
-    let is_asked = |name: &str, index: i32| {
-        asked.is_none_or(|topics| {
+    let is_requested = |name: &str, index: i32| {
+        requested.is_none_or(|topics| {
             topics
                 .iter()
                 .any(|topic| topic.name == name && topic.partition_indexes.contains(&index))
         })
     };
-    let moving = image.reassignments().filter(|(topic, index, _)| is_asked(&topic.name, *index));
-    let moving = moving.map(|(topic, index, partition)| {
+    let ongoing =
+        image.reassignments().filter(|(topic, index, _)| is_requested(&topic.name, *index));
+    let ongoing = ongoing.map(|(topic, index, partition)| {
         ((topic.name.to_string(), index), describe(index, partition))
     });
-    let topics = by_topic(moving).into_iter().map(|(name, partitions)| OngoingTopicReassignment {
+    let topics = by_topic(ongoing).into_iter().map(|(name, partitions)| OngoingTopicReassignment {
         name,
         partitions: partitions.into_iter().map(|(_, partition)| partition).collect(),
         ..Default::default()

@@ -11,17 +11,17 @@ use super::super::group::find_coordinator::coordinator_partition;
 use super::{compatible, coordinate};
 
 pub(crate) async fn handle(
-    call: RequestContext,
+    ctx: RequestContext,
     request: AddOffsetsToTxnRequest,
 ) -> AddOffsetsToTxnResponse {
-    let code = add(&call, &request).await.err().unwrap_or(ErrorCode::None);
-    AddOffsetsToTxnResponse { error_code: compatible(&call, code.number()), ..Default::default() }
+    let code = add(&ctx, &request).await.err().unwrap_or(ErrorCode::None);
+    AddOffsetsToTxnResponse { error_code: compatible(&ctx, code.number()), ..Default::default() }
 }
 
-async fn add(call: &RequestContext, request: &AddOffsetsToTxnRequest) -> Result<(), ErrorCode> {
-    let found = coordinator_partition(call, CONSUMER_OFFSETS, &request.group_id).await;
-    let partition = TopicPartition::new(CONSUMER_OFFSETS, found.map_err(|(code, _)| code)?.index);
+async fn add(ctx: &RequestContext, request: &AddOffsetsToTxnRequest) -> Result<(), ErrorCode> {
+    let lookup = coordinator_partition(ctx, CONSUMER_OFFSETS, &request.group_id).await;
+    let partition = TopicPartition::new(CONSUMER_OFFSETS, lookup.map_err(|(code, _)| code)?.index);
     let producer = ProducerEpoch { id: request.producer_id, epoch: request.producer_epoch };
     let operation = Operation::Add(producer, vec![partition]);
-    coordinate(call, &request.transactional_id, operation).await.map(drop)
+    coordinate(ctx, &request.transactional_id, operation).await.map(drop)
 }

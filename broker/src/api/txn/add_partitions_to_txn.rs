@@ -12,11 +12,11 @@ use crate::transactions::add_partitions;
 pub(in crate::api) const BROKERS_SINCE: i16 = 4;
 
 pub(crate) async fn handle(
-    call: RequestContext,
+    ctx: RequestContext,
     request: AddPartitionsToTxnRequest,
 ) -> AddPartitionsToTxnResponse {
     let mut response = AddPartitionsToTxnResponse::default();
-    if call.version < BROKERS_SINCE {
+    if ctx.version < BROKERS_SINCE {
         let transaction = AddPartitionsToTxnTransaction {
             transactional_id: request.v3_and_below_transactional_id,
             producer_id: request.v3_and_below_producer_id,
@@ -24,9 +24,9 @@ pub(crate) async fn handle(
             topics: request.v3_and_below_topics,
             ..Default::default()
         };
-        response.results_by_topic_v3_and_below = add(&call, &transaction).await.topic_results;
-    } else if call.is_broker() {
-        let results = stream::iter(&request.transactions).map(|it| add(&call, it));
+        response.results_by_topic_v3_and_below = add(&ctx, &transaction).await.topic_results;
+    } else if ctx.is_broker() {
+        let results = stream::iter(&request.transactions).map(|it| add(&ctx, it));
         response.results_by_transaction = results.buffered(CONCURRENCY).collect().await;
     } else {
         response.error_code = ErrorCode::ClusterAuthorizationFailed.number();
@@ -35,12 +35,12 @@ pub(crate) async fn handle(
 }
 
 async fn add(
-    call: &RequestContext,
+    ctx: &RequestContext,
     transaction: &AddPartitionsToTxnTransaction,
 ) -> AddPartitionsToTxnResult {
-    let mut result = add_partitions(&call.shard().transactions, transaction).await;
+    let mut result = add_partitions(&ctx.shard().transactions, transaction).await;
     for partition in result.topic_results.iter_mut().flat_map(|it| &mut it.results_by_partition) {
-        partition.partition_error_code = compatible(call, partition.partition_error_code);
+        partition.partition_error_code = compatible(ctx, partition.partition_error_code);
     }
     result
 }

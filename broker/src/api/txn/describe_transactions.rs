@@ -11,13 +11,13 @@ use crate::coordinator::partition_for;
 use crate::errors::KafkaCode;
 
 pub(crate) async fn handle(
-    call: RequestContext,
+    ctx: RequestContext,
     request: DescribeTransactionsRequest,
 ) -> DescribeTransactionsResponse {
     let mut transaction_states = Vec::new();
     // A repeated id is described once, which bounds the response.
     for transactional_id in BTreeSet::from_iter(request.transactional_ids) {
-        let state = describe(&call, transactional_id.clone()).await.unwrap_or_else(|code| {
+        let state = describe(&ctx, transactional_id.clone()).await.unwrap_or_else(|code| {
             TransactionState { error_code: code.number(), ..Default::default() }
         });
         transaction_states.push(TransactionState { transactional_id, ..state });
@@ -25,28 +25,34 @@ pub(crate) async fn handle(
     DescribeTransactionsResponse { transaction_states, ..Default::default() }
 }
 
-async fn describe(call: &RequestContext, id: Str) -> Result<TransactionState, ErrorCode> {
+async fn describe(ctx: &RequestContext, id: Str) -> Result<TransactionState, ErrorCode> {
     if id.is_empty() {
         return Err(ErrorCode::InvalidRequest);
     }
     let partition =
-        partition_for(&call.state(), TRANSACTION_STATE, &id).ok_or(ErrorCode::NotCoordinator)?;
-    let found = call.shard().on_owner(partition, move |shard| {
-        shard.transactions.coordinator.runtime(partition)?.look(|all| all.get(&id).cloned())
+        partition_for(&ctx.state(), TRANSACTION_STATE, &id).ok_or(ErrorCode::NotCoordinator)?;
+    let transaction = ctx.shard().on_owner(partition, move |shard| {
+        shard
+            .transactions
+            .coordinator
+            .runtime(partition)?
+            .read(|transactions| transactions.get(&id).cloned())
     });
-    let found = found.await.ok_or(ErrorCode::NotCoordinator)?.map_err(|error| error.code())?;
-    let found = found.ok_or(ErrorCode::TransactionalIdNotFound)?;
-    let topics = found.partitions.chunk_by(|a, b| a.topic == b.topic).map(|same| TopicData {
-        topic: Str::from(&*same[0].topic),
-        partitions: same.iter().map(|it| it.partition).collect(),
-        ..Default::default()
-    });
+    let transaction =
+        transaction.await.ok_or(ErrorCode::NotCoordinator)?.map_err(|error| error.code())?;
+    let transaction = transaction.ok_or(ErrorCode::TransactionalIdNotFound)?;
+    let topics =
+        transaction.partitions.chunk_by(|a, b| a.topic == b.topic).map(|chunk| TopicData {
+            topic: Str::from(&*chunk[0].topic),
+            partitions: chunk.iter().map(|it| it.partition).collect(),
+            ..Default::default()
+        });
     Ok(TransactionState {
-        transaction_state: Str::from_static(found.state.name()),
-        transaction_timeout_ms: found.timeout_ms,
-        transaction_start_time_ms: found.started_ms,
-        producer_id: found.producer.id,
-        producer_epoch: found.producer.epoch,
+        transaction_state: Str::from_static(transaction.state.name()),
+        transaction_timeout_ms: transaction.timeout_ms,
+        transaction_start_time_ms: transaction.started_ms,
+        producer_id: transaction.producer.id,
+        producer_epoch: transaction.producer.epoch,
         topics: topics.collect(),
         ..Default::default()
     })

@@ -10,20 +10,20 @@ use super::{compatible, coordinate};
 /// From this version on, each transaction has its own epoch (KIP-890).
 const BUMP_SINCE: i16 = 5;
 
-pub(crate) async fn handle(call: RequestContext, request: EndTxnRequest) -> EndTxnResponse {
+pub(crate) async fn handle(ctx: RequestContext, request: EndTxnRequest) -> EndTxnResponse {
     let operation = Operation::End {
         producer: ProducerEpoch { id: request.producer_id, epoch: request.producer_epoch },
         commit: request.committed,
-        bump: call.version >= BUMP_SINCE,
+        bump: ctx.version >= BUMP_SINCE,
     };
-    match coordinate(&call, &request.transactional_id, operation).await {
+    match coordinate(&ctx, &request.transactional_id, operation).await {
         Ok(next) => EndTxnResponse {
             producer_id: next.id,
             producer_epoch: next.epoch,
             ..Default::default()
         },
         Err(code) => {
-            EndTxnResponse { error_code: compatible(&call, code.number()), ..Default::default() }
+            EndTxnResponse { error_code: compatible(&ctx, code.number()), ..Default::default() }
         }
     }
 }

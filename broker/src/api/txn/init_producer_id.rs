@@ -11,18 +11,18 @@ use super::super::context::RequestContext;
 use super::{compatible, coordinate, next_producer_id};
 
 pub(crate) async fn handle(
-    call: RequestContext,
+    ctx: RequestContext,
     request: InitProducerIdRequest,
 ) -> InitProducerIdResponse {
-    let (error_code, producer_id, producer_epoch) = match init(&call, &request).await {
+    let (error_code, producer_id, producer_epoch) = match init(&ctx, &request).await {
         Ok(producer) => (0, producer.id, producer.epoch),
-        Err(code) => (compatible(&call, code.number()), -1, -1),
+        Err(code) => (compatible(&ctx, code.number()), -1, -1),
     };
     InitProducerIdResponse { error_code, producer_id, producer_epoch, ..Default::default() }
 }
 
 async fn init(
-    call: &RequestContext,
+    ctx: &RequestContext,
     request: &InitProducerIdRequest,
 ) -> Result<ProducerEpoch, ErrorCode> {
     let expected = match (request.producer_id, request.producer_epoch) {
@@ -32,8 +32,8 @@ async fn init(
     };
     let timeout_ms = request.transaction_timeout_ms;
     match request.transactional_id.as_deref() {
-        None => Ok(ProducerEpoch { id: next_producer_id(call).await?, epoch: 0 }),
+        None => Ok(ProducerEpoch { id: next_producer_id(ctx).await?, epoch: 0 }),
         Some("") => Err(ErrorCode::InvalidRequest),
-        Some(id) => coordinate(call, id, Operation::Init { timeout_ms, expected }).await,
+        Some(id) => coordinate(ctx, id, Operation::Init { timeout_ms, expected }).await,
     }
 }

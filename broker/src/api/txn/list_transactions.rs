@@ -25,8 +25,8 @@ struct Filter {
 }
 
 impl Filter {
-    fn apply(&self, all: &Transactions) -> Vec<TransactionState> {
-        let matching = all.iter().filter(|(_, it)| {
+    fn apply(&self, transactions: &Transactions) -> Vec<TransactionState> {
+        let matching = transactions.iter().filter(|(_, it)| {
             self.states.contains(&it.state)
                 && (self.producer_ids.is_empty() || self.producer_ids.contains(&it.producer.id))
                 && self.started_before_ms.is_none_or(|limit| it.started_ms < limit)
@@ -42,10 +42,10 @@ impl Filter {
 }
 
 pub(crate) async fn handle(
-    call: RequestContext,
+    ctx: RequestContext,
     request: ListTransactionsRequest,
 ) -> ListTransactionsResponse {
-    let (error_code, transaction_states) = match list(&call, &request).await {
+    let (error_code, transaction_states) = match list(&ctx, &request).await {
         Ok(listed) => (0, listed),
         Err(code) => (code.number(), Vec::new()),
     };
@@ -61,40 +61,42 @@ pub(crate) async fn handle(
 }
 
 async fn list(
-    call: &RequestContext,
+    ctx: &RequestContext,
     request: &ListTransactionsRequest,
 ) -> Result<Vec<TransactionState>, ErrorCode> {
     let pattern = request.transactional_id_pattern.as_deref().filter(|it| !it.is_empty());
     let pattern =
         pattern.map(|it| compile(it).ok_or(ErrorCode::InvalidRegularExpression)).transpose()?;
     let names = &request.state_filters;
-    let is_wanted = |state: &State| names.is_empty() || names.iter().any(|it| it == state.name());
+    let is_selected = |state: &State| names.is_empty() || names.iter().any(|it| it == state.name());
     let filter = Arc::new(Filter {
-        states: State::ALL.into_iter().filter(is_wanted).collect(),
+        states: State::ALL.into_iter().filter(is_selected).collect(),
         producer_ids: request.producer_id_filters.iter().copied().collect(),
         started_before_ms: (request.duration_filter >= 0)
-            .then(|| call.now().wall_ms.saturating_sub(request.duration_filter)),
+            .then(|| ctx.now().wall_ms.saturating_sub(request.duration_filter)),
     });
-    let (router, mut listed) = (&call.shard().router, Vec::new());
+    let (router, mut listed) = (&ctx.shard().router, Vec::new());
     for index in 0..router.len() {
         let filter = Arc::clone(&filter);
-        let found = router.shard(index).call(move |shard| {
+        let result = router.shard(index).call(move |shard| {
             let coordinator = &shard.transactions.coordinator;
             // Tools take a transaction that is missing from the list for a hanging one.
             if coordinator.has_unreadable() {
                 return Err(ErrorCode::CoordinatorNotAvailable);
             }
-            coordinator.look_at_all(|all| filter.apply(all)).map_err(|error| error.code())
+            coordinator
+                .read_all(|transactions| filter.apply(transactions))
+                .map_err(|error| error.code())
         });
         listed
-            .extend(found.await.ok_or(ErrorCode::CoordinatorNotAvailable)??.into_iter().flatten());
+            .extend(result.await.ok_or(ErrorCode::CoordinatorNotAvailable)??.into_iter().flatten());
     }
     let Some(pattern) = pattern else { return Ok(listed) };
     let matching = move || {
         listed.retain(|it| pattern.matches(&it.transactional_id));
         listed
     };
-    Ok(blocking(&*call.node().world.tasks, Pool::Read, matching).await)
+    Ok(blocking(&*ctx.node().world.tasks, Pool::Read, matching).await)
 }
 
 /// Compiles a pattern that must match a whole id.

@@ -21,38 +21,36 @@ const CONCURRENCY: usize = 500;
 
 /// Runs an operation on the coordinator, and allocates a producer id if it needs one.
 async fn coordinate(
-    call: &RequestContext,
+    ctx: &RequestContext,
     id: &str,
     operation: Operation,
 ) -> Result<ProducerEpoch, ErrorCode> {
-    let mut reply = call.shard().transactions.request(id, operation.clone(), None).await?;
+    let mut reply = ctx.shard().transactions.request(id, operation.clone(), None).await?;
     if reply == Err(TxnError::NeedsProducerId) {
-        reply = call
+        reply = ctx
             .shard()
             .transactions
-            .request(id, operation, Some(next_producer_id(call).await?))
+            .request(id, operation, Some(next_producer_id(ctx).await?))
             .await?;
     }
     reply.map_err(|error| error.code())
 }
 
-async fn next_producer_id(call: &RequestContext) -> Result<i64, ErrorCode> {
-    let ids = &call.context.apis.producer_ids;
-    ids.next_producer_id(&call.shard().channel, &call.replicas().membership).await.map_err(
-        |error| {
-            tracing::debug!(%error, "cannot allocate a producer id");
-            // Retriable, as in Kafka.
-            ErrorCode::CoordinatorLoadInProgress
-        },
-    )
+async fn next_producer_id(ctx: &RequestContext) -> Result<i64, ErrorCode> {
+    let ids = &ctx.context.apis.producer_ids;
+    ids.next_producer_id(&ctx.shard().channel, &ctx.replicas().membership).await.map_err(|error| {
+        tracing::debug!(%error, "cannot allocate a producer id");
+        // Retriable, as in Kafka.
+        ErrorCode::CoordinatorLoadInProgress
+    })
 }
 
 /// Replaces an error code that the request's version does not know (KIP-588, KIP-890).
-pub(super) fn compatible(call: &RequestContext, code: i16) -> i16 {
+pub(super) fn compatible(ctx: &RequestContext, code: i16) -> i16 {
     use ApiKey::{
         AddOffsetsToTxn, AddPartitionsToTxn, EndTxn, InitProducerId, Produce, TxnOffsetCommit,
     };
-    match (ErrorCode::from_number(code), (call.key, call.version)) {
+    match (ErrorCode::from_number(code), (ctx.key, ctx.version)) {
         (
             Some(ErrorCode::ProducerFenced),
             (InitProducerId, ..4) | (AddPartitionsToTxn | AddOffsetsToTxn | EndTxn, ..2),

@@ -25,17 +25,21 @@ const IMPLICIT_ADD_SINCE: i16 = 5;
 const IDS_SINCE: i16 = 6;
 
 pub(crate) async fn handle(
-    call: RequestContext,
+    ctx: RequestContext,
     request: TxnOffsetCommitRequest,
 ) -> TxnOffsetCommitResponse {
-    let state = call.state();
+    let state = ctx.state();
     let mut offsets = Vec::new();
     for topic in &request.topics {
         offsets.extend(topic.partitions.iter().filter_map(|partition| {
-            let known = find(&state, topic, partition.partition_index, call.version).ok()?;
+            let metadata =
+                find_topic(&state, topic, partition.partition_index, ctx.version).ok()?;
             Some(OffsetToCommit {
-                partition: TopicPartition::new(Arc::clone(&known.name), partition.partition_index),
-                topic_id: known.id,
+                partition: TopicPartition::new(
+                    Arc::clone(&metadata.name),
+                    partition.partition_index,
+                ),
+                topic_id: metadata.id,
                 offset: partition.committed_offset,
                 leader_epoch: partition.committed_leader_epoch,
                 metadata: Arc::from(partition.committed_metadata.as_deref().unwrap_or_default()),
@@ -43,15 +47,15 @@ pub(crate) async fn handle(
         }));
     }
     let count = offsets.len();
-    let codes = commit(&call, &request, offsets).await;
+    let codes = commit(&ctx, &request, offsets).await;
     let mut codes = codes.unwrap_or_else(|code| vec![code; count]).into_iter();
     let topics = request.topics.iter().map(|topic| {
         let partitions = topic.partitions.iter().map(|partition| {
-            let unknown = find(&state, topic, partition.partition_index, call.version).err();
+            let unknown = find_topic(&state, topic, partition.partition_index, ctx.version).err();
             let code = unknown.or_else(|| codes.next()).expect("each offset has a result");
             TxnOffsetCommitResponsePartition {
                 partition_index: partition.partition_index,
-                error_code: compatible(&call, code.number()),
+                error_code: compatible(&ctx, code.number()),
                 ..Default::default()
             }
         });
@@ -65,23 +69,23 @@ pub(crate) async fn handle(
     TxnOffsetCommitResponse { topics: topics.collect(), ..Default::default() }
 }
 
-fn find<'s>(
+fn find_topic<'s>(
     state: &'s State,
     topic: &TxnOffsetCommitRequestTopic,
     index: i32,
     version: i16,
 ) -> Result<&'s Arc<Topic>, ErrorCode> {
-    let known = if version >= IDS_SINCE {
+    let metadata = if version >= IDS_SINCE {
         Some(state.image.topic_by_id(topic.topic_id).ok_or(ErrorCode::UnknownTopicId)?)
     } else {
         state.image.topic(&topic.name)
     };
-    known.filter(|it| it.partition(index).is_some()).ok_or(ErrorCode::UnknownTopicOrPartition)
+    metadata.filter(|it| it.partition(index).is_some()).ok_or(ErrorCode::UnknownTopicOrPartition)
 }
 
 /// Returns a code for each offset, or one for all.
 async fn commit(
-    call: &RequestContext,
+    ctx: &RequestContext,
     request: &TxnOffsetCommitRequest,
     offsets: Vec<OffsetToCommit>,
 ) -> Result<Vec<ErrorCode>, ErrorCode> {
@@ -92,7 +96,7 @@ async fn commit(
         // Copied, so that a waiting write does not keep the frame in memory.
         transactional_id: Str::from(&*request.transactional_id),
         producer: ProducerEpoch { id: request.producer_id, epoch: request.producer_epoch },
-        adds_partition: call.version >= IMPLICIT_ADD_SINCE,
+        adds_partition: ctx.version >= IMPLICIT_ADD_SINCE,
     };
     let member = MemberRef {
         member_id: Arc::from(&*request.member_id),
@@ -101,16 +105,16 @@ async fn commit(
     };
     let commit =
         CommitRequest { group: Arc::from(&*request.group_id), member, retention_ms: None, offsets };
-    let timeout = call.node().world.clock.sleep(commit_timeout(call));
+    let timeout = ctx.node().world.clock.sleep(commit_timeout(ctx));
     let reply = tokio::select! {
         biased;
-        reply = call.shard().admission.commit_offsets(writer, commit) => reply?,
+        reply = ctx.shard().admission.commit_offsets(writer, commit) => reply?,
         () = timeout => return Err(ErrorCode::CoordinatorNotAvailable),
     };
     let codes = reply.partitions.iter().map(|(_, error)| match error {
         None => ErrorCode::None,
         Some(GroupError::GroupIdNotFound | GroupError::StaleMemberEpoch)
-            if call.version < IDS_SINCE =>
+            if ctx.version < IDS_SINCE =>
         {
             ErrorCode::IllegalGeneration
         }

@@ -15,16 +15,13 @@ use super::CONCURRENCY;
 use crate::transactions::write_marker;
 
 pub(crate) async fn handle(
-    call: RequestContext,
+    ctx: RequestContext,
     request: WriteTxnMarkersRequest,
 ) -> WriteTxnMarkersResponse {
-    let call = &call;
+    let ctx = &ctx;
     let writes = request.markers.iter().flat_map(|marker| {
         marker.topics.iter().flat_map(move |topic| {
-            topic
-                .partition_indexes
-                .iter()
-                .map(move |index| write(call, marker, &topic.name, *index))
+            topic.partition_indexes.iter().map(move |index| write(ctx, marker, &topic.name, *index))
         })
     });
     let codes: Vec<_> = stream::iter(writes).buffered(CONCURRENCY).collect().await;
@@ -53,12 +50,12 @@ pub(crate) async fn handle(
 }
 
 async fn write(
-    call: &RequestContext,
+    ctx: &RequestContext,
     marker: &WritableTxnMarker,
     topic: &str,
     index: i32,
 ) -> ErrorCode {
-    if marker.transaction_result && !call.is_broker() {
+    if marker.transaction_result && !ctx.is_broker() {
         return ErrorCode::ClusterAuthorizationFailed;
     }
     if marker.producer_id < 0 || marker.producer_epoch < 0 || marker.coordinator_epoch < -1 {
@@ -70,5 +67,5 @@ async fn write(
         is_bumped: marker.transaction_version >= 2,
         coordinator_epoch: marker.coordinator_epoch,
     };
-    write_marker(&call.shard().transactions, topic, index, marker).await
+    write_marker(&ctx.shard().transactions, topic, index, marker).await
 }

@@ -4,99 +4,99 @@ use super::seconds;
 
 metrics! {
     /// Bytes in segments of tiered topics that are not yet uploaded, including active segments.
-    Gauge bucket_backlog_bytes() = |seen, to| {
-        if seen.exporter.tiers.is_on() {
-            to.value(seen.logs.backlog.bytes);
+    Gauge bucket_backlog_bytes() = |scrape, out| {
+        if scrape.exporter.tiers.is_enabled() {
+            out.value(scrape.logs.backlog.bytes);
         }
     };
 
     /// Segments of tiered topics that are not yet uploaded.
-    Gauge bucket_backlog_segments() = |seen, to| {
-        if seen.exporter.tiers.is_on() {
-            to.value(seen.logs.backlog.segments);
+    Gauge bucket_backlog_segments() = |scrape, out| {
+        if scrape.exporter.tiers.is_enabled() {
+            out.value(scrape.logs.backlog.segments);
         }
     };
 
     /// Age of the oldest record of a tiered topic that is not yet uploaded. This is the window of
     /// data that would be lost if all disks failed.
-    Gauge bucket_lag_seconds() = |seen, to| {
-        if seen.exporter.tiers.is_on() {
-            let since = seen.logs.backlog.since_ms.unwrap_or(seen.now.wall_ms);
-            to.value(seconds((seen.now.wall_ms - since).max(0)));
+    Gauge bucket_lag_seconds() = |scrape, out| {
+        if scrape.exporter.tiers.is_enabled() {
+            let since = scrape.logs.backlog.since_ms.unwrap_or(scrape.now.wall_ms);
+            out.value(seconds((scrape.now.wall_ms - since).max(0)));
         }
     };
 
     /// How long the oldest pending segment is past its upload deadline
     /// (`klamm.remote.copy.max.lag.ms`, `remote.copy.lag.ms`); 0 if no upload is overdue.
-    Gauge bucket_overdue_seconds() = |seen, to| {
-        if seen.exporter.tiers.is_on() {
-            to.value(seconds(seen.logs.backlog.overdue_ms));
+    Gauge bucket_overdue_seconds() = |scrape, out| {
+        if scrape.exporter.tiers.is_enabled() {
+            out.value(seconds(scrape.logs.backlog.overdue_ms));
         }
     };
 
     /// Requests to the bucket, by kind.
-    Counter bucket_requests_total(kind) = |seen, to| {
-        if seen.exporter.tiers.is_on() {
-            seen.exporter.tiers.asked().for_each(|asked| to.of(&[asked.kind], asked.count));
+    Counter bucket_requests_total(kind) = |scrape, out| {
+        if scrape.exporter.tiers.is_enabled() {
+            scrape.exporter.tiers.request_stats().for_each(|stats| out.add(&[stats.kind], stats.count));
         }
     };
 
     /// Requests to the bucket that failed, by kind.
-    Counter bucket_request_errors_total(kind) = |seen, to| {
-        if seen.exporter.tiers.is_on() {
-            seen.exporter.tiers.asked().for_each(|asked| to.of(&[asked.kind], asked.failed));
+    Counter bucket_request_errors_total(kind) = |scrape, out| {
+        if scrape.exporter.tiers.is_enabled() {
+            scrape.exporter.tiers.request_stats().for_each(|stats| out.add(&[stats.kind], stats.failed));
         }
     };
 
     /// Estimated cost of bucket requests in US dollars, at S3 Standard list prices. Excludes
     /// storage and data transfer.
-    Counter bucket_requests_dollars_total() = |seen, to| {
-        if seen.exporter.tiers.is_on() {
-            to.value(seen.exporter.tiers.asked().map(|asked| asked.dollars).sum::<f64>());
+    Counter bucket_requests_dollars_total() = |scrape, out| {
+        if scrape.exporter.tiers.is_enabled() {
+            out.value(scrape.exporter.tiers.request_stats().map(|stats| stats.dollars).sum::<f64>());
         }
     };
 
     /// Segment bytes uploaded to the bucket.
-    Counter bucket_written_bytes_total() = |seen, to| {
-        if seen.exporter.tiers.is_on() {
-            to.value(seen.exporter.tiers.figures.copied.get());
+    Counter bucket_written_bytes_total() = |scrape, out| {
+        if scrape.exporter.tiers.is_enabled() {
+            out.value(scrape.exporter.tiers.metrics.uploaded_bytes.get());
         }
     };
 
     /// Bytes that were read from the bucket.
-    Counter bucket_read_bytes_total() = |seen, to| {
-        if seen.exporter.tiers.is_on() {
-            to.value(seen.exporter.tiers.figures.read.get());
+    Counter bucket_read_bytes_total() = |scrape, out| {
+        if scrape.exporter.tiers.is_enabled() {
+            out.value(scrape.exporter.tiers.metrics.read_bytes.get());
         }
     };
 
     /// Objects in the bucket that were found missing or damaged.
-    Counter bucket_damaged_objects_total() = |seen, to| {
-        if seen.exporter.tiers.is_on() {
-            to.value(seen.exporter.tiers.figures.damaged.get());
+    Counter bucket_damaged_objects_total() = |scrape, out| {
+        if scrape.exporter.tiers.is_enabled() {
+            out.value(scrape.exporter.tiers.metrics.damaged_objects.get());
         }
     };
 
     /// Remote reads that missed the memory cache, by source: the `disk` cache or the `bucket`.
-    Counter bucket_loads_total(source) = |seen, to| {
-        if seen.exporter.tiers.is_on() {
-            to.of(&["disk"], seen.exporter.tiers.figures.loaded_from_disk.get());
-            to.of(&["bucket"], seen.exporter.tiers.figures.loaded_from_bucket.get());
+    Counter bucket_loads_total(source) = |scrape, out| {
+        if scrape.exporter.tiers.is_enabled() {
+            out.add(&["disk"], scrape.exporter.tiers.metrics.loaded_from_disk.get());
+            out.add(&["bucket"], scrape.exporter.tiers.metrics.loaded_from_bucket.get());
         }
     };
 
     /// Memory used by the remote read cache.
-    Gauge bucket_cache_bytes() = |seen, to| {
-        if seen.exporter.tiers.is_on() {
-            to.value(seen.exporter.tiers.cached());
+    Gauge bucket_cache_bytes() = |scrape, out| {
+        if scrape.exporter.tiers.is_enabled() {
+            out.value(scrape.exporter.tiers.cached_bytes());
         }
     };
 
     /// 0 if the disk cache for remote reads (`klamm.tier.cache.bytes`) was disabled because its
     /// volume is too full, otherwise 1.
-    Gauge bucket_disk_cache() = |seen, to| {
-        if seen.exporter.tiers.is_on() {
-            to.value(u64::from(seen.exporter.tiers.cache_trouble().is_none()));
+    Gauge bucket_disk_cache() = |scrape, out| {
+        if scrape.exporter.tiers.is_enabled() {
+            out.value(u64::from(scrape.exporter.tiers.disk_cache_error().is_none()));
         }
     };
 }

@@ -4,44 +4,44 @@ use super::seconds;
 
 metrics! {
     /// Always 1. The label is the running version.
-    Gauge build_info(version) = |_, to| to.of(&[env!("CARGO_PKG_VERSION")], 1u64);
+    Gauge build_info(version) = |_, out| out.add(&[env!("CARGO_PKG_VERSION")], 1u64);
 
     /// Always 1. The labels identify the broker; `rack` is empty if not set.
-    Gauge broker_info(cluster_id, broker, rack) = |seen, to| {
-        let rack = seen.state.settings.broker.broker_rack.as_deref().unwrap_or_default();
-        to.of(&[&seen.exporter.node.cluster_id, &seen.exporter.node.id.to_string(), rack], 1u64);
+    Gauge broker_info(cluster_id, broker, rack) = |scrape, out| {
+        let rack = scrape.state.settings.broker.broker_rack.as_deref().unwrap_or_default();
+        out.add(&[&scrape.exporter.node.cluster_id, &scrape.exporter.node.id.to_string(), rack], 1u64);
     };
 
     /// Unix time at which the process started.
-    Gauge process_start_time_seconds() = |seen, to| {
-        to.value(seconds(seen.exporter.metrics.started_ms));
+    Gauge process_start_time_seconds() = |scrape, out| {
+        out.value(seconds(scrape.exporter.metrics.started_ms));
     };
 
     /// Resident memory of the process.
-    Gauge process_resident_memory_bytes() = |seen, to| {
-        if let Some(usage) = &seen.usage {
-            to.value(usage.resident_bytes);
+    Gauge process_resident_memory_bytes() = |scrape, out| {
+        if let Some(usage) = &scrape.usage {
+            out.value(usage.resident_bytes);
         }
     };
 
     /// CPU time used by the process.
-    Counter process_cpu_seconds_total() = |seen, to| {
-        if let Some(usage) = &seen.usage {
-            to.value(usage.cpu.as_secs_f64());
+    Counter process_cpu_seconds_total() = |scrape, out| {
+        if let Some(usage) = &scrape.usage {
+            out.value(usage.cpu.as_secs_f64());
         }
     };
 
     /// Open file descriptors.
-    Gauge process_open_fds() = |seen, to| {
-        if let Some(usage) = &seen.usage {
-            to.value(usage.open_files);
+    Gauge process_open_fds() = |scrape, out| {
+        if let Some(usage) = &scrape.usage {
+            out.value(usage.open_files);
         }
     };
 
     /// Maximum number of open file descriptors.
-    Gauge process_max_fds() = |seen, to| {
-        if let Some(usage) = &seen.usage {
-            to.value(usage.open_files_max);
+    Gauge process_max_fds() = |scrape, out| {
+        if let Some(usage) = &scrape.usage {
+            out.value(usage.open_files_max);
         }
     };
 }

@@ -1,19 +1,19 @@
 //! What clients ask, and what it takes.
 
-use collectors::Observed;
+use collectors::HistogramSnapshot;
 use wire::ApiKey;
 
 use crate::api::{BETWEEN_BROKERS, SERVED};
-use crate::metrics::Failure;
-use crate::net::Refusal;
+use crate::metrics::FailureClass;
+use crate::net::RejectReason;
 
 metrics! {
     /// Requests with a valid header, by API. Includes internal and inter-broker requests.
-    Counter requests_total(api) = |seen, to| {
+    Counter requests_total(api) = |scrape, out| {
         for key in apis() {
-            let count = seen.exporter.metrics.sum(|shard| shard.requests.count(key));
+            let count = scrape.exporter.metrics.sum(|shard| shard.requests.count(key));
             if count > 0 || SERVED.contains(&key) {
-                to.of(&[key.name()], count);
+                out.add(&[key.name()], count);
             }
         }
     };
@@ -21,12 +21,12 @@ metrics! {
     /// Failed requests, by API and class. `retriable`: the client retries, which is normal during a
     /// reassignment or restart. `refused`: the request was invalid. `failed`: a broker error or
     /// timeout. `unreadable`: the request could not be parsed and the connection was closed.
-    Counter request_errors_total(api, class) = |seen, to| {
+    Counter request_errors_total(api, class) = |scrape, out| {
         for key in apis() {
-            for failure in Failure::ALL {
-                let count = seen.exporter.metrics.sum(|it| it.requests.failures(key, failure));
+            for failure in FailureClass::ALL {
+                let count = scrape.exporter.metrics.sum(|it| it.requests.failures(key, failure));
                 if count > 0 {
-                    to.of(&[key.name(), failure.name()], count);
+                    out.add(&[key.name(), failure.name()], count);
                 }
             }
         }
@@ -34,67 +34,67 @@ metrics! {
 
     /// Time from receiving a complete request to its response, by API. Excludes the time a Fetch
     /// waits for records, and requests that wait for other members to join a group.
-    Histogram request_duration_seconds(api) = |seen, to| {
+    Histogram request_duration_seconds(api) = |scrape, out| {
         for key in apis() {
-            let mut times = Observed::default();
-            for shard in &seen.exporter.metrics.shards {
-                times.add(&shard.requests.times(key));
+            let mut times = HistogramSnapshot::default();
+            for shard in &scrape.exporter.metrics.shards {
+                times.add(&shard.requests.durations(key));
             }
             if times.count() > 0 {
-                to.histogram(&[key.name()], &times);
+                out.histogram(&[key.name()], &times);
             }
         }
     };
 
     /// Delayed requests (Kafka's purgatory): `Fetch` waiting for new records, and `Produce` waiting
     /// for a flush or for replication.
-    Gauge requests_waiting(api) = |seen, to| {
-        let metrics = &seen.exporter.metrics;
-        to.of(&[ApiKey::Fetch.name()], metrics.sum(|shard| shard.fetching.get()));
-        to.of(&[ApiKey::Produce.name()], metrics.sum(|shard| shard.producing.get()));
+    Gauge requests_waiting(api) = |scrape, out| {
+        let metrics = &scrape.exporter.metrics;
+        out.add(&[ApiKey::Fetch.name()], metrics.sum(|shard| shard.waiting_fetches.get()));
+        out.add(&[ApiKey::Produce.name()], metrics.sum(|shard| shard.waiting_produces.get()));
     };
 
     /// Memory used by requests in flight.
-    Gauge request_memory_bytes() = |seen, to| to.value(seen.exporter.governor.used());
+    Gauge request_memory_bytes() = |scrape, out| out.value(scrape.exporter.request_memory.used());
 
     /// Memory limit for requests in flight. New requests wait at the limit.
-    Gauge request_memory_limit_bytes() = |seen, to| to.value(seen.exporter.governor.total());
+    Gauge request_memory_limit_bytes() = |scrape, out| out.value(scrape.exporter.request_memory.total());
 
     /// Requests that had to wait for memory.
-    Counter request_memory_waits_total() = |seen, to| to.value(seen.exporter.governor.waits());
+    Counter request_memory_waits_total() = |scrape, out| out.value(scrape.exporter.request_memory.waits());
 
     /// Memory used by records in fetch responses to consumers.
-    Gauge answer_memory_bytes() = |seen, to| to.value(seen.exporter.fetch_memory.used());
+    Gauge answer_memory_bytes() = |scrape, out| out.value(scrape.exporter.fetch_memory.used());
 
     /// Memory limit for fetch responses to consumers. Responses get smaller near the limit.
-    Gauge answer_memory_limit_bytes() = |seen, to| to.value(seen.exporter.fetch_memory.total());
+    Gauge answer_memory_limit_bytes() = |scrape, out| out.value(scrape.exporter.fetch_memory.total());
 
     /// Open connections.
-    Gauge connections() = |seen, to| to.value(seen.exporter.connections.open());
+    Gauge connections() = |scrape, out| out.value(scrape.exporter.connections.open());
 
     /// Open connections, by the software name and version that the client reports (KIP-511).
     /// Clients older than Kafka 2.4 are `unknown`. Values beyond the first 100 are combined as
     /// `(others)`.
-    Gauge client_connections(client_software_name, client_software_version) = |seen, to| {
-        let clients = seen.exporter.metrics.clients.of(seen.exporter.connections.open());
+    Gauge client_connections(client_software_name, client_software_version) = |scrape, out| {
+        let clients = scrape.exporter.metrics.clients.with_unknown(scrape.exporter.connections.open());
         for ((name, version), count) in clients {
-            to.of(&[&name, &version], count);
+            out.add(&[&name, &version], count);
         }
     };
 
     /// Connections that produce or fetch with API versions older than Kafka 2.1, by `client.id` and
     /// first such request, for example `Fetch v4`. Values beyond the first 100 are combined as
     /// `(others)`.
-    Gauge old_client_connections(client_id, request) = |seen, to| {
-        for ((id, request), count) in seen.exporter.metrics.old_clients.entered() {
-            to.of(&[&id, &request], count);
+    Gauge old_client_connections(client_id, request) = |scrape, out| {
+        for ((id, request), count) in scrape.exporter.metrics.old_clients.registered() {
+            out.add(&[&id, &request], count);
         }
     };
 
     /// Connections that the broker rejected or closed, by reason.
-    Counter connections_refused_total(reason) = |seen, to| {
-        for why in Refusal::ALL {
-            to.of(&[why.name()], seen.exporter.connections.refused(why));
+    Counter connections_refused_total(reason) = |scrape, out| {
+        for reason in RejectReason::ALL {
+            out.add(&[reason.name()], scrape.exporter.connections.rejections(reason));
         }
     };
 }

@@ -12,25 +12,25 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use engine::tier::{Health, Hedge};
+use engine::tier::{BucketHealth, Hedge};
 use futures_util::future::select_ok;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use tokio::sync::{mpsc, oneshot};
 use world::bucket::{BucketError, Condition, Object};
 use world::clock::{Clock, LocalFuture};
 use world::tasks::spawn_local;
-use world::{Bucket, Dice, World};
+use world::{Bucket, Rng, World};
 
 use crate::metrics::Counter;
 
 /// How long one request may take, besides what it carries.
-const TIME_MAX: Duration = Duration::from_secs(30);
+const BASE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Bytes per second that it carries at least: 1 Mbit/s.
-const RATE_MIN: u64 = 128 << 10;
+const MIN_BYTES_PER_SECOND: u64 = 128 << 10;
 /// Keys that are listed at once: as many as S3 gives.
-const PAGE: usize = 1000;
+const PAGE_SIZE: usize = 1000;
 /// Objects that are removed at the same time.
-const DELETES_AT_ONCE: usize = 16;
+const MAX_CONCURRENT_DELETES: usize = 16;
 
 type Work = Box<dyn FnOnce(&Arc<dyn Bucket>) -> LocalFuture<()> + Send>;
 /// Becomes a task of the control thread.
@@ -38,7 +38,7 @@ pub(super) type LocalWork = Box<dyn FnOnce() -> LocalFuture<()> + Send>;
 
 /// What a store grants one by one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Right {
+pub(super) enum BucketOperation {
     Get,
     Put,
     /// To write what may be large. A store without room for that may still take small objects, which say what may go.
@@ -49,7 +49,7 @@ pub(super) enum Right {
     Abort,
 }
 
-impl Right {
+impl BucketOperation {
     const COUNT: usize = 6;
     const ALL: [Self; Self::COUNT] =
         [Self::Get, Self::Put, Self::Upload, Self::List, Self::Delete, Self::Abort];
@@ -76,7 +76,7 @@ impl Right {
     }
 
     /// What it means to be without it.
-    fn loss(self) -> &'static str {
+    fn impact(self) -> &'static str {
         match self {
             Self::Get => "remote records cannot be read, and uploads are blocked",
             Self::Put | Self::Upload => "old segments stay on local disk",
@@ -86,23 +86,23 @@ impl Right {
 }
 
 /// The way to the bucket.
-pub(super) struct Requests {
+pub(super) struct BucketClient {
     /// `None` without a bucket.
     work: Option<mpsc::UnboundedSender<Work>>,
     clock: Arc<dyn Clock>,
-    dice: Arc<dyn Dice>,
+    rng: Arc<dyn Rng>,
     /// By right.
-    health: Mutex<[Health; Right::COUNT]>,
+    health: Mutex<[BucketHealth; BucketOperation::COUNT]>,
     /// Of what readers wait for.
     hedge: Mutex<Hedge>,
     /// Requests, by right.
-    asked: [Counter; Right::COUNT],
+    sent: [Counter; BucketOperation::COUNT],
     /// Those that failed.
-    failed: [Counter; Right::COUNT],
+    failed: [Counter; BucketOperation::COUNT],
 }
 
 /// What was asked of the bucket, of one kind.
-pub(crate) struct Asked {
+pub(crate) struct RequestStats {
     pub(crate) kind: &'static str,
     pub(crate) count: u64,
     pub(crate) failed: u64,
@@ -111,12 +111,12 @@ pub(crate) struct Asked {
 }
 
 /// Who asks the bucket what others want to know.
-pub(crate) struct Carrier {
+pub(crate) struct RequestExecutor {
     bucket: Arc<dyn Bucket>,
     work: mpsc::UnboundedReceiver<Work>,
 }
 
-impl Carrier {
+impl RequestExecutor {
     /// Carries on until nobody can ask any more.
     pub(crate) async fn run(mut self) {
         while let Some(work) = self.work.recv().await {
@@ -125,60 +125,65 @@ impl Carrier {
     }
 }
 
-impl Requests {
+impl BucketClient {
     #[expect(clippy::disallowed_methods, reason = "who asks waits for the answer: few do at once")]
-    pub(super) fn new(world: &World, bucket: Option<Arc<dyn Bucket>>) -> (Self, Option<Carrier>) {
-        let (work, carrier) = bucket
+    pub(super) fn new(
+        world: &World,
+        bucket: Option<Arc<dyn Bucket>>,
+    ) -> (Self, Option<RequestExecutor>) {
+        let (work, executor) = bucket
             .map(|bucket| {
                 let (sender, work) = mpsc::unbounded_channel();
-                (sender, Carrier { bucket, work })
+                (sender, RequestExecutor { bucket, work })
             })
             .unzip();
         let requests = Self {
             work,
             clock: Arc::clone(&world.clock),
-            dice: Arc::clone(&world.dice),
+            rng: Arc::clone(&world.rng),
             health: Mutex::default(),
             hedge: Mutex::default(),
-            asked: Default::default(),
+            sent: Default::default(),
             failed: Default::default(),
         };
-        (requests, carrier)
+        (requests, executor)
     }
 
-    pub(super) fn is_on(&self) -> bool {
+    pub(super) fn is_enabled(&self) -> bool {
         self.work.is_some()
     }
 
     /// Why something is not done for which one of these is needed.
-    pub(super) fn trouble(&self, rights: &[Right]) -> Option<String> {
+    pub(super) fn last_error(&self, operations: &[BucketOperation]) -> Option<String> {
         let health = self.health();
-        rights.iter().find_map(|right| health[*right as usize].trouble().map(str::to_owned))
+        operations
+            .iter()
+            .find_map(|operation| health[*operation as usize].trouble().map(str::to_owned))
     }
 
     /// Whether the bucket is not asked now for something for which one of these is needed.
-    pub(super) fn rests(&self, rights: &[Right]) -> bool {
+    pub(super) fn is_backing_off(&self, operations: &[BucketOperation]) -> bool {
         let now = self.clock.tick();
-        rights.iter().any(|right| self.why_it_rests(*right, now).is_some())
+        operations.iter().any(|operation| self.backoff_reason(*operation, now).is_some())
     }
 
     /// What was asked, by kind.
-    pub(super) fn counts(&self) -> impl Iterator<Item = Asked> {
-        Right::ALL.into_iter().map(|right| {
-            let count = self.asked[right as usize].get();
-            let (kind, failed) = (right.name(), self.failed[right as usize].get());
-            Asked { kind, count, failed, dollars: count as f64 * right.price() / 1000.0 }
+    pub(super) fn stats(&self) -> impl Iterator<Item = RequestStats> {
+        BucketOperation::ALL.into_iter().map(|operation| {
+            let count = self.sent[operation as usize].get();
+            let (kind, failed) = (operation.name(), self.failed[operation as usize].get());
+            RequestStats { kind, count, failed, dollars: count as f64 * operation.price() / 1000.0 }
         })
     }
 
     /// An object takes so many requests more.
-    pub(super) fn count_more(&self, right: Right, requests: u64) {
-        self.asked[right as usize].add(requests);
+    pub(super) fn count_requests(&self, operation: BucketOperation, requests: u64) {
+        self.sent[operation as usize].add(requests);
     }
 
     /// Reads an object whole.
     pub(super) async fn get(&self, key: String) -> Result<Object, BucketError> {
-        self.ask(Right::Get, 0, move |bucket| bucket.get(&key)).await
+        self.call(BucketOperation::Get, 0, move |bucket| bucket.get(&key)).await
     }
 
     /// Reads bytes of an object; fewer than asked for if it ends before.
@@ -188,30 +193,30 @@ impl Requests {
         range: Range<u64>,
     ) -> Result<Bytes, BucketError> {
         let bytes = range.end - range.start;
-        self.ask(Right::Get, bytes, move |bucket| bucket.get_range(&key, range)).await
+        self.call(BucketOperation::Get, bytes, move |bucket| bucket.get_range(&key, range)).await
     }
 
     /// As [`Self::get_range`], for somebody who waits: if the answer takes much longer than usual, it is asked for a
     /// second time, and the first one counts. Not while the bucket fails.
-    pub(super) async fn get_soon(
+    pub(super) async fn get_range_hedged(
         &self,
         key: String,
         range: Range<u64>,
     ) -> Result<Bytes, BucketError> {
-        let (clock, asked) = (Arc::clone(&self.clock), self.clock.tick());
-        let fails = self.trouble(&[Right::Get]).is_some();
-        let patience = self.hedge().patience().filter(|_| !fails);
+        let (clock, started_at) = (Arc::clone(&self.clock), self.clock.tick());
+        let is_failing = self.last_error(&[BucketOperation::Get]).is_some();
+        let hedge_delay = self.hedge().delay().filter(|_| !is_failing);
         let work = move |bucket: &Arc<dyn Bucket>| -> LocalFuture<_> {
             let (bucket, bytes) = (Arc::clone(bucket), range.end - range.start);
             Box::pin(async move {
                 let get = || bucket.get_range(&key, range.clone());
-                hedged(&*clock, patience, || Box::pin(in_time(&*clock, bytes, get()))).await
+                hedged(&*clock, hedge_delay, || Box::pin(with_timeout(&*clock, bytes, get()))).await
             })
         };
-        let (part, was_repeated) = self.carry_out(Right::Get, 1, work).await?;
-        self.count_more(Right::Get, u64::from(was_repeated));
-        let took = self.clock.tick().saturating_sub(asked);
-        self.hedge().answered(took, was_repeated);
+        let (part, was_hedged) = self.execute(BucketOperation::Get, 1, work).await?;
+        self.count_requests(BucketOperation::Get, u64::from(was_hedged));
+        let elapsed = self.clock.tick().saturating_sub(started_at);
+        self.hedge().on_response(elapsed, was_hedged);
         Ok(part)
     }
 
@@ -224,13 +229,16 @@ impl Requests {
     ) -> Result<(), BucketError> {
         let bytes = object.len() as u64;
         let put = move |bucket: &dyn Bucket| bucket.put(&key, object, condition);
-        self.ask(Right::Put, bytes, put).await.map(|_| ())
+        self.call(BucketOperation::Put, bytes, put).await.map(|_| ())
     }
 
     /// The first key that comes after `after`.
-    pub(super) async fn first(&self, after: Option<String>) -> Result<Option<String>, BucketError> {
+    pub(super) async fn first_key(
+        &self,
+        after: Option<String>,
+    ) -> Result<Option<String>, BucketError> {
         let list = move |bucket: &dyn Bucket| bucket.list("", after.as_deref(), 1);
-        Ok(self.ask(Right::List, 0, list).await?.pop())
+        Ok(self.call(BucketOperation::List, 0, list).await?.pop())
     }
 
     /// All keys that begin with `prefix`, in order.
@@ -247,12 +255,12 @@ impl Requests {
         let work = move |bucket: &Arc<dyn Bucket>| -> LocalFuture<_> {
             let bucket = Arc::clone(bucket);
             Box::pin(async move {
-                let removals = keys.iter().map(|key| in_time(&*clock, 0, bucket.delete(key)));
-                let removals = stream::iter(removals).buffer_unordered(DELETES_AT_ONCE);
+                let removals = keys.iter().map(|key| with_timeout(&*clock, 0, bucket.delete(key)));
+                let removals = stream::iter(removals).buffer_unordered(MAX_CONCURRENT_DELETES);
                 removals.try_collect::<()>().await
             })
         };
-        self.carry_out(Right::Delete, count, work).await
+        self.execute(BucketOperation::Delete, count, work).await
     }
 
     /// Ends uploads below `prefix` that were begun before `before_ms` since the Unix epoch.
@@ -262,88 +270,94 @@ impl Requests {
         before_ms: i64,
     ) -> Result<(), BucketError> {
         let abort = move |bucket: &dyn Bucket| bucket.abort_uploads(&prefix, before_ms);
-        self.ask(Right::Abort, 0, abort).await.map(|_| ())
+        self.call(BucketOperation::Abort, 0, abort).await.map(|_| ())
     }
 
     /// Begins something that nobody waits for here.
-    pub(super) fn begin(&self, work: LocalWork) -> Result<(), BucketError> {
-        let way = self.work.as_ref().ok_or_else(none)?;
-        way.send(Box::new(move |_| work())).map_err(|_| stopping())
+    pub(super) fn spawn(&self, work: LocalWork) -> Result<(), BucketError> {
+        let sender = self.work.as_ref().ok_or_else(no_bucket_error)?;
+        sender.send(Box::new(move |_| work())).map_err(|_| stopping_error())
     }
 
     /// Makes one request, which carries so many bytes.
-    async fn ask<T: Send + 'static>(
+    async fn call<T: Send + 'static>(
         &self,
-        right: Right,
+        operation: BucketOperation,
         bytes: u64,
         request: impl FnOnce(&dyn Bucket) -> LocalFuture<Result<T, BucketError>> + Send + 'static,
     ) -> Result<T, BucketError> {
         let clock = Arc::clone(&self.clock);
         let work = move |bucket: &Arc<dyn Bucket>| -> LocalFuture<Result<T, BucketError>> {
-            let answer = request(&**bucket);
-            Box::pin(async move { in_time(&*clock, bytes, answer).await })
+            let response = request(&**bucket);
+            Box::pin(async move { with_timeout(&*clock, bytes, response).await })
         };
-        self.carry_out(right, 1, work).await
+        self.execute(operation, 1, work).await
     }
 
     /// Has something done that takes `count` requests, each with a deadline of its own.
-    pub(super) async fn carry_out<T: Send + 'static>(
+    pub(super) async fn execute<T: Send + 'static>(
         &self,
-        right: Right,
+        operation: BucketOperation,
         count: u64,
         work: impl FnOnce(&Arc<dyn Bucket>) -> LocalFuture<Result<T, BucketError>> + Send + 'static,
     ) -> Result<T, BucketError> {
-        let Some(way) = &self.work else { return Err(none()) };
-        let asked = self.clock.tick();
-        if let Some(why) = self.why_it_rests(right, asked) {
-            return Err(BucketError::Unavailable(why));
+        let Some(sender) = &self.work else { return Err(no_bucket_error()) };
+        let started_at = self.clock.tick();
+        if let Some(reason) = self.backoff_reason(operation, started_at) {
+            return Err(BucketError::Unavailable(reason));
         }
-        self.asked[right as usize].add(count);
-        let (tell, told) = oneshot::channel();
+        self.sent[operation as usize].add(count);
+        let (reply_tx, reply_rx) = oneshot::channel();
         let work: Work = Box::new(move |bucket| {
-            let done = work(bucket);
+            let result = work(bucket);
             Box::pin(async move {
                 // Who asked may have left.
-                let _ = tell.send(done.await);
+                let _ = reply_tx.send(result.await);
             })
         });
-        let answer = match way.send(work) {
-            Ok(()) => told.await.unwrap_or_else(|_| Err(stopping())),
-            Err(_) => Err(stopping()),
+        let response = match sender.send(work) {
+            Ok(()) => reply_rx.await.unwrap_or_else(|_| Err(stopping_error())),
+            Err(_) => Err(stopping_error()),
         };
-        self.note(right, asked, answer.as_ref().err());
-        answer
+        self.record_outcome(operation, started_at, response.as_ref().err());
+        response
     }
 
-    fn why_it_rests(&self, right: Right, now: Duration) -> Option<String> {
+    fn backoff_reason(&self, operation: BucketOperation, now: Duration) -> Option<String> {
         let health = self.health();
-        let health = &health[right as usize];
+        let health = &health[operation as usize];
         health.rests_until(now).and(health.trouble()).map(str::to_owned)
     }
 
     /// Takes note of how the bucket has answered.
-    fn note(&self, right: Right, asked: Duration, error: Option<&BucketError>) {
+    fn record_outcome(
+        &self,
+        operation: BucketOperation,
+        started_at: Duration,
+        error: Option<&BucketError>,
+    ) {
         let now = self.clock.tick();
         let failure = error
             .filter(|error| matches!(error, BucketError::Unavailable(_) | BucketError::Refused(_)));
         let Some(error) = failure else {
-            let away = self.health()[right as usize].answered(now);
-            if let Some(time) = away {
-                tracing::info!(?right, ?time, "bucket requests are succeeding again");
+            let outage = self.health()[operation as usize].answered(now);
+            if let Some(time) = outage {
+                tracing::info!(right = ?operation, ?time, "bucket requests are succeeding again");
             }
             return;
         };
-        self.failed[right as usize].one();
-        let chance = self.dice.next_u64("bucket-pause");
-        let is_news = self.health()[right as usize].failed(asked, now, chance, &error.to_string());
-        if is_news {
+        self.failed[operation as usize].inc();
+        let jitter = self.rng.next_u64("bucket-pause");
+        let is_new_error =
+            self.health()[operation as usize].failed(started_at, now, jitter, &error.to_string());
+        if is_new_error {
             tracing::warn!(
-                %error, "bucket requests are failing: {}; retrying", right.loss()
+                %error, "bucket requests are failing: {}; retrying", operation.impact()
             );
         }
     }
 
-    fn health(&self) -> MutexGuard<'_, [Health; Right::COUNT]> {
+    fn health(&self) -> MutexGuard<'_, [BucketHealth; BucketOperation::COUNT]> {
         // Whoever panicked in between left times that are whole.
         self.health.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -355,7 +369,7 @@ impl Requests {
 
 /// Keys, as many at a time as the store gives.
 pub(super) struct Pages<'a> {
-    requests: &'a Requests,
+    requests: &'a BucketClient,
     prefix: String,
     after: Option<String>,
     is_done: bool,
@@ -368,26 +382,26 @@ impl Pages<'_> {
             return Ok(None);
         }
         let (prefix, after) = (self.prefix.clone(), self.after.clone());
-        let list = move |bucket: &dyn Bucket| bucket.list(&prefix, after.as_deref(), PAGE);
-        let keys = self.requests.ask(Right::List, 0, list).await?;
-        self.is_done = keys.len() < PAGE;
+        let list = move |bucket: &dyn Bucket| bucket.list(&prefix, after.as_deref(), PAGE_SIZE);
+        let keys = self.requests.call(BucketOperation::List, 0, list).await?;
+        self.is_done = keys.len() < PAGE_SIZE;
         self.after = keys.last().cloned();
         Ok(self.after.is_some().then_some(keys))
     }
 }
 
 /// The answer to a request that carries so many bytes, if it comes in time.
-pub(super) async fn in_time<T>(
+pub(super) async fn with_timeout<T>(
     clock: &dyn Clock,
     bytes: u64,
-    answer: LocalFuture<Result<T, BucketError>>,
+    response: LocalFuture<Result<T, BucketError>>,
 ) -> Result<T, BucketError> {
-    let time = TIME_MAX + Duration::from_secs(bytes / RATE_MIN);
+    let timeout = BASE_TIMEOUT + Duration::from_secs(bytes / MIN_BYTES_PER_SECOND);
     tokio::select! {
         biased;
-        answer = answer => answer,
-        () = clock.sleep(time) => {
-            Err(BucketError::Unavailable(format!("no response within {} s", time.as_secs())))
+        response = response => response,
+        () = clock.sleep(timeout) => {
+            Err(BucketError::Unavailable(format!("no response within {} s", timeout.as_secs())))
         }
     }
 }
@@ -395,30 +409,30 @@ pub(super) async fn in_time<T>(
 /// What `ask` gives. After `patience` it is asked a second time, and the first answer counts; says whether that was so.
 async fn hedged<T, F>(
     clock: &dyn Clock,
-    patience: Option<Duration>,
-    ask: impl Fn() -> F,
+    hedge_delay: Option<Duration>,
+    send: impl Fn() -> F,
 ) -> Result<(T, bool), BucketError>
 where
     F: Future<Output = Result<T, BucketError>> + Unpin,
 {
-    let mut first = ask();
-    let Some(patience) = patience else { return Ok((first.await?, false)) };
+    let mut first = send();
+    let Some(hedge_delay) = hedge_delay else { return Ok((first.await?, false)) };
     tokio::select! {
         biased;
-        answer = &mut first => return Ok((answer?, false)),
-        () = clock.sleep(patience) => {}
+        response = &mut first => return Ok((response?, false)),
+        () = clock.sleep(hedge_delay) => {}
     }
-    let (answer, _) = select_ok([first, ask()]).await?;
-    Ok((answer, true))
+    let (response, _) = select_ok([first, send()]).await?;
+    Ok((response, true))
 }
 
-fn stopping() -> BucketError {
+fn stopping_error() -> BucketError {
     BucketError::Unavailable("the broker is stopping".to_owned())
 }
 
-fn none() -> BucketError {
-    let why = "this broker has no bucket; hint: set the same klamm.tier.bucket on all brokers";
-    BucketError::Refused(why.to_owned())
+fn no_bucket_error() -> BucketError {
+    let reason = "this broker has no bucket; hint: set the same klamm.tier.bucket on all brokers";
+    BucketError::Refused(reason.to_owned())
 }
 
 #[cfg(test)]
@@ -432,29 +446,29 @@ mod tests {
     /// How long two tries take, and whether they succeed; gives which one counted, whether there were two, and when
     /// that was.
     fn try_hedged(
-        tries: [(u64, bool); 2],
-        patience: Option<u64>,
+        attempts: [(u64, bool); 2],
+        hedge_delay: Option<u64>,
     ) -> (Result<(usize, bool), ()>, u64) {
         let simulation = Simulation::new(SimulationOptions::new(1));
         simulation.run(async {
             let world = simulation.world(simulation.add_host("broker"));
-            let (clock, begun) = (&*world.clock, Cell::new(0));
-            let ask = || {
-                let number = begun.replace(begun.get() + 1);
-                let (seconds, succeeds) = tries[number];
+            let (clock, started) = (&*world.clock, Cell::new(0));
+            let send = || {
+                let number = started.replace(started.get() + 1);
+                let (seconds, succeeds) = attempts[number];
                 Box::pin(async move {
                     clock.sleep(Duration::from_secs(seconds)).await;
-                    succeeds.then_some(number).ok_or_else(stopping)
+                    succeeds.then_some(number).ok_or_else(stopping_error)
                 })
             };
-            let began = clock.tick();
-            let done = hedged(clock, patience.map(Duration::from_secs), ask).await;
-            (done.map_err(drop), (clock.tick() - began).as_secs())
+            let started_at = clock.tick();
+            let result = hedged(clock, hedge_delay.map(Duration::from_secs), send).await;
+            (result.map_err(drop), (clock.tick() - started_at).as_secs())
         })
     }
 
     #[test]
-    fn a_late_answer_is_not_waited_for_if_another_one_comes_first() {
+    fn hedged_request_returns_the_first_successful_response() {
         let slow = [(10, true), (1, true)];
         assert_eq!(try_hedged(slow, Some(2)), (Ok((1, true)), 3));
         assert_eq!(try_hedged(slow, None), (Ok((0, false)), 10));

@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio::sync::Notify;
 
 use crate::log_manager::LogManager;
-use crate::tier::Tiers;
+use crate::tier::TieredStorage;
 
 /// Smaller transfers start no measurement.
 const TRANSFER_BYTES_MIN: u64 = 1 << 20;
@@ -60,9 +60,9 @@ impl Pacing {
 }
 
 /// Adapts both limits for as long as the shard runs.
-pub(crate) async fn pace(tiers: Arc<Tiers>, logs: Arc<LogManager>) {
+pub(crate) async fn pace(tiers: Arc<TieredStorage>, logs: Arc<LogManager>) {
     futures_util::future::join(
-        tiers.rates.copy.pacing.run(&logs),
+        tiers.rates.upload.pacing.run(&logs),
         tiers.rates.fetch.pacing.run(&logs),
     )
     .await;

@@ -15,20 +15,24 @@ use super::pacing::Pacing;
 /// What the settings say if there is no limit.
 const UNLIMITED: u64 = i64::MAX.unsigned_abs();
 /// How often one who waits looks whether the rate is another.
-const LOOK: Duration = Duration::from_secs(1);
+const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Both directions.
 #[derive(Default)]
 pub(in crate::tier) struct Rates {
-    pub(in crate::tier) copy: Rate,
+    pub(in crate::tier) upload: Rate,
     pub(in crate::tier) fetch: Rate,
 }
 
 impl Rates {
     /// Takes over what the settings say now.
-    pub(in crate::tier) fn follow(&self, settings: &BrokerConfig) {
-        self.copy.bytes.store(settings.tier_copy_rate.unsigned_abs(), Ordering::Relaxed);
-        self.fetch.bytes.store(settings.tier_fetch_rate.unsigned_abs(), Ordering::Relaxed);
+    pub(in crate::tier) fn configure(&self, settings: &BrokerConfig) {
+        self.upload
+            .bytes_per_second
+            .store(settings.tier_copy_rate.unsigned_abs(), Ordering::Relaxed);
+        self.fetch
+            .bytes_per_second
+            .store(settings.tier_fetch_rate.unsigned_abs(), Ordering::Relaxed);
     }
 }
 
@@ -36,22 +40,22 @@ impl Rates {
 #[derive(Default)]
 pub(in crate::tier) struct Rate {
     /// Per second.
-    bytes: AtomicU64,
-    owed: Mutex<Throttle>,
+    bytes_per_second: AtomicU64,
+    throttle: Mutex<Throttle>,
     pub(super) pacing: Pacing,
 }
 
 impl Rate {
     /// Completes when so many bytes may be moved, and counts them.
-    pub(in crate::tier) async fn admit(&self, clock: &dyn Clock, bytes: u64) {
+    pub(in crate::tier) async fn acquire(&self, clock: &dyn Clock, bytes: u64) {
         self.pacing.note_transfer(bytes);
-        while let Err(at) = self.take(clock, bytes) {
-            clock.sleep_until(at.min(clock.tick() + LOOK)).await;
+        while let Err(retry_at) = self.try_acquire(clock, bytes) {
+            clock.sleep_until(retry_at.min(clock.tick() + RECHECK_INTERVAL)).await;
         }
     }
 
-    fn take(&self, clock: &dyn Clock, bytes: u64) -> Result<(), Duration> {
-        let rate = match self.bytes.load(Ordering::Relaxed) {
+    fn try_acquire(&self, clock: &dyn Clock, bytes: u64) -> Result<(), Duration> {
+        let rate = match self.bytes_per_second.load(Ordering::Relaxed) {
             UNLIMITED => self.pacing.limit().unwrap_or(UNLIMITED),
             configured => configured,
         };
@@ -60,9 +64,9 @@ impl Rate {
         }
         let now = Now { wall_ms: clock.wall_ms(), tick: clock.tick() };
         // Whoever panicked in between left a count that is as good as before.
-        let mut owed = self.owed.lock().unwrap_or_else(PoisonError::into_inner);
-        owed.ask(rate, now)?;
-        owed.spend(bytes, rate, now);
+        let mut throttle = self.throttle.lock().unwrap_or_else(PoisonError::into_inner);
+        throttle.available(rate, now)?;
+        throttle.record(bytes, rate, now);
         Ok(())
     }
 }

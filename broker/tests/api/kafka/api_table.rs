@@ -2,7 +2,7 @@
 
 use wire::{ApiKey, ApiVersionsRequest};
 
-use crate::exchange::{public_keys, with_broker};
+use crate::harness::{public_keys, with_broker};
 
 const BEGIN: &str = "<!-- BEGIN generated API table -->\n";
 const END: &str = "<!-- END generated API table -->";
@@ -38,8 +38,8 @@ fn the_api_table_in_the_docs_is_current() {
     with_broker(async |peer| {
         // The client metrics APIs are advertised once there is a subscription.
         crate::client_metrics::set(peer, "metrics", Some("*")).await;
-        let served = peer.ask(ApiVersionsRequest::default(), 0).await.api_keys;
-        let find = |key: ApiKey| served.iter().find(|it| it.api_key == key.number());
+        let advertised = peer.call(ApiVersionsRequest::default(), 0).await.api_keys;
+        let find = |key: ApiKey| advertised.iter().find(|it| it.api_key == key.number());
         let mut table = String::from("| Key | API | Versions |\n| --- | --- | --- |\n");
         for (key, it) in public_keys().filter_map(|key| Some((key, find(key)?))) {
             table += &format!(

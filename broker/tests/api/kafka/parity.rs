@@ -8,7 +8,7 @@ use wire::produce::request::{PartitionProduceData, TopicProduceData};
 use wire::record::{BatchBuilder, Batches, Codec, NewRecord, TimestampType, batch};
 use wire::{describe_producers, describe_topic_partitions as paged, *};
 
-use crate::exchange::{Peer, text, with_broker, with_settings};
+use crate::harness::{TestClient, text, with_broker, with_settings};
 
 fn one_record(codec: Codec, value_bytes: usize) -> BytesMut {
     let mut batch = BatchBuilder::new(codec);
@@ -24,8 +24,8 @@ fn produce(records: BytesMut) -> ProduceRequest {
     ProduceRequest { acks: -1, timeout_ms: 0, topic_data: vec![topic], ..Default::default() }
 }
 
-async fn error_of(peer: &mut Peer, records: BytesMut, version: i16) -> i16 {
-    peer.ask(produce(records), version).await.responses[0].partition_responses[0].error_code
+async fn produce_error(peer: &mut TestClient, records: BytesMut, version: i16) -> i16 {
+    peer.call(produce(records), version).await.responses[0].partition_responses[0].error_code
 }
 
 #[test]
@@ -54,18 +54,18 @@ fn a_write_without_a_timeout_succeeds_and_is_not_overtaken_by_a_read() {
 fn malformed_batches_get_errors_that_clients_do_not_retry() {
     with_broker(async |peer| {
         peer.create("t", 1).await;
-        assert_eq!(error_of(peer, BytesMut::new(), 7).await, 87);
-        assert_eq!(error_of(peer, one_record(Codec::Zstd, 10), 6).await, 76);
-        let spoiled = |codec| {
+        assert_eq!(produce_error(peer, BytesMut::new(), 7).await, 87);
+        assert_eq!(produce_error(peer, one_record(Codec::Zstd, 10), 6).await, 76);
+        let corrupt_batch = |codec| {
             let mut bytes = one_record(codec, 10);
             *bytes.last_mut().unwrap() ^= 1;
-            batch::stamp_timestamp(&mut bytes, TimestampType::CreateTime, 1000);
+            batch::set_max_timestamp(&mut bytes, TimestampType::CreateTime, 1000);
             bytes
         };
-        assert_eq!(error_of(peer, spoiled(Codec::Gzip), 7).await, 87);
+        assert_eq!(produce_error(peer, corrupt_batch(Codec::Gzip), 7).await, 87);
         peer.set("t", &[("klamm.validate.compressed", "false")]).await;
-        assert_eq!(error_of(peer, spoiled(Codec::Gzip), 7).await, 0);
-        assert_eq!(error_of(peer, spoiled(Codec::None), 7).await, 87);
+        assert_eq!(produce_error(peer, corrupt_batch(Codec::Gzip), 7).await, 0);
+        assert_eq!(produce_error(peer, corrupt_batch(Codec::None), 7).await, 87);
     });
 }
 
@@ -74,26 +74,26 @@ fn a_batch_may_compress_by_any_ratio() {
     with_broker(async |peer| {
         peer.create("t", 1).await;
         peer.set("t", &[("cleanup.policy", "compact"), ("compression.type", "zstd")]).await;
-        assert_eq!(error_of(peer, one_record(Codec::Gzip, 70 << 20), 7).await, 0);
+        assert_eq!(produce_error(peer, one_record(Codec::Gzip, 70 << 20), 7).await, 0);
     });
 }
 
 #[test]
-fn consumers_get_no_run_of_empty_batches() {
+fn consumers_get_no_empty_batches_after_compaction() {
     with_settings(&[("log.cleaner.backoff.ms", "20")], async |peer| {
         peer.create("t", 1).await;
         peer.set("t", &[("segment.bytes", "1048576")]).await;
         for _ in 0..13 {
-            assert_eq!(error_of(peer, one_record(Codec::None, 300_000), 7).await, 0);
+            assert_eq!(produce_error(peer, one_record(Codec::None, 300_000), 7).await, 0);
         }
         peer.set("t", &[("cleanup.policy", "compact"), ("segment.bytes", "1048576")]).await;
         let clock = world::World::real(world::real::RealOptions::default()).clock;
         for _ in 0..1000 {
             let (_, bytes) = peer.fetch("t", 0).await;
             let headers = Batches::new(&bytes).map(|batch| *batch.unwrap().header());
-            let found: Vec<_> = headers.map(|it| (it.base_offset, it.record_count)).collect();
-            assert!(found.iter().all(|(_, records)| *records > 0), "{found:?}");
-            if found.first() == Some(&(11, 1)) {
+            let batches: Vec<_> = headers.map(|it| (it.base_offset, it.record_count)).collect();
+            assert!(batches.iter().all(|(_, records)| *records > 0), "{batches:?}");
+            if batches.first() == Some(&(11, 1)) {
                 return;
             }
             clock.sleep(std::time::Duration::from_millis(30)).await;
@@ -105,22 +105,22 @@ fn consumers_get_no_run_of_empty_batches() {
 #[test]
 fn admin_requests_for_absent_features_are_answered() {
     with_broker(async |peer| {
-        assert_eq!(peer.ask_newest(DescribeAclsRequest::default()).await.error_code, 54);
+        assert_eq!(peer.call_latest(DescribeAclsRequest::default()).await.error_code, 54);
         let create =
             CreateAclsRequest { creations: vec![Default::default()], ..Default::default() };
-        assert_eq!(peer.ask_newest(create).await.results[0].error_code, 54);
+        assert_eq!(peer.call_latest(create).await.results[0].error_code, 54);
         let delete = DeleteAclsRequest { filters: vec![Default::default()], ..Default::default() };
-        assert_eq!(peer.ask_newest(delete).await.filter_results[0].error_code, 54);
+        assert_eq!(peer.call_latest(delete).await.filter_results[0].error_code, 54);
         assert_eq!(
-            peer.ask_newest(DescribeClientQuotasRequest::default()).await.entries,
+            peer.call_latest(DescribeClientQuotasRequest::default()).await.entries,
             Some(vec![])
         );
         let users = DescribeUserScramCredentialsRequest {
             users: Some(vec![Default::default()]),
             ..Default::default()
         };
-        assert_eq!(peer.ask_newest(users).await.results[0].error_code, 91);
-        assert_eq!(peer.ask_newest(OffsetDeleteRequest::default()).await.error_code, 24);
+        assert_eq!(peer.call_latest(users).await.results[0].error_code, 91);
+        assert_eq!(peer.call_latest(OffsetDeleteRequest::default()).await.error_code, 24);
     });
 }
 
@@ -138,38 +138,38 @@ fn producers_resources_and_log_directories_are_described() {
             partition_indexes: vec![0, 1],
             ..Default::default()
         };
-        let found = peer
-            .ask_newest(DescribeProducersRequest { topics: vec![topic], ..Default::default() })
+        let entries = peer
+            .call_latest(DescribeProducersRequest { topics: vec![topic], ..Default::default() })
             .await
             .topics
             .remove(0)
             .partitions;
-        let it = &found[0].active_producers[0];
+        let it = &entries[0].active_producers[0];
         assert_eq!(
             (it.producer_id, it.producer_epoch, it.last_sequence, it.last_timestamp),
             (7, 3, 1, 1000)
         );
-        assert_eq!(found[1].error_code, 3);
+        assert_eq!(entries[1].error_code, 3);
 
         let list = ListConfigResourcesRequest { resource_types: vec![2, 4], ..Default::default() };
-        let found = peer.ask_newest(list).await.config_resources;
+        let entries = peer.call_latest(list).await.config_resources;
         assert_eq!(
-            found.iter().map(|it| (it.resource_type, &*it.resource_name)).collect::<Vec<_>>(),
+            entries.iter().map(|it| (it.resource_type, &*it.resource_name)).collect::<Vec<_>>(),
             [(2, "t"), (4, "0")]
         );
 
-        let own =
-            peer.ask_newest(DescribeLogDirsRequest::default()).await.results.remove(0).log_dir;
-        for (path, expected) in [(own, 0), (text("/elsewhere"), 57)] {
+        let log_dir =
+            peer.call_latest(DescribeLogDirsRequest::default()).await.results.remove(0).log_dir;
+        for (path, expected) in [(log_dir, 0), (text("/elsewhere"), 57)] {
             let topics = vec![AlterReplicaLogDirTopic {
                 name: text("t"),
                 partitions: vec![0],
                 ..Default::default()
             }];
             let dirs = vec![AlterReplicaLogDir { path, topics, ..Default::default() }];
-            let answer =
-                peer.ask_newest(AlterReplicaLogDirsRequest { dirs, ..Default::default() }).await;
-            assert_eq!(answer.results[0].partitions[0].error_code, expected);
+            let response =
+                peer.call_latest(AlterReplicaLogDirsRequest { dirs, ..Default::default() }).await;
+            assert_eq!(response.results[0].partitions[0].error_code, expected);
         }
     });
 }
@@ -183,7 +183,7 @@ fn partitions_are_described_in_pages() {
         let mut cursor = None;
         for expected in ["a0 a1", "a2 b0", "c0"] {
             let page = peer
-                .ask_newest(DescribeTopicPartitionsRequest {
+                .call_latest(DescribeTopicPartitionsRequest {
                     response_partition_limit: 2,
                     cursor,
                     ..Default::default()

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use wire::record::{BatchBuilder, Batches, Codec, NewRecord};
 
-use crate::exchange::with_settings;
+use crate::harness::with_settings;
 
 /// Offsets of the batches with records that can be read.
-async fn batches(peer: &mut crate::exchange::Peer, end: i64) -> Vec<i64> {
-    let (mut all, mut from) = (Vec::new(), 0);
+async fn batches(peer: &mut crate::harness::TestClient, end: i64) -> Vec<i64> {
+    let (mut offsets, mut from) = (Vec::new(), 0);
     while from < end {
         let (error, bytes) = peer.fetch("prices", from).await;
         if error != 0 {
@@ -19,30 +19,34 @@ async fn batches(peer: &mut crate::exchange::Peer, end: i64) -> Vec<i64> {
         for batch in Batches::new(&bytes) {
             let header = *batch.expect("it is whole").header();
             // Of some that went the header stays.
-            all.extend((header.record_count > 0).then_some(header.base_offset));
+            offsets.extend((header.record_count > 0).then_some(header.base_offset));
             from = header.next_offset();
         }
     }
-    all
+    offsets
 }
 
 /// Reads until fewer than `most` batches are left of those up to `end`: their offsets.
-async fn until_compacted(peer: &mut crate::exchange::Peer, end: i64, most: usize) -> Vec<i64> {
-    let mut left = batches(peer, end).await;
+async fn wait_until_compacted(
+    peer: &mut crate::harness::TestClient,
+    end: i64,
+    limit: usize,
+) -> Vec<i64> {
+    let mut remaining = batches(peer, end).await;
     for _ in 0..200 {
-        if left.len() < most {
+        if remaining.len() < limit {
             break;
         }
         #[expect(clippy::disallowed_methods, reason = "a client waits in real time")]
         tokio::time::sleep(Duration::from_millis(50)).await;
-        left = batches(peer, end).await;
+        remaining = batches(peer, end).await;
     }
-    assert!(left.len() < most, "{left:?}");
-    left
+    assert!(remaining.len() < limit, "{remaining:?}");
+    remaining
 }
 
 #[test]
-fn a_topic_that_nobody_writes_to_is_compacted_in_time() {
+fn idle_topic_is_compacted_within_the_maximum_lag() {
     with_settings(&[("log.cleaner.backoff.ms", "50")], async |peer| {
         peer.create("prices", 1).await;
         peer.set("prices", &[("cleanup.policy", "compact"), ("max.compaction.lag.ms", "500")])
@@ -52,12 +56,12 @@ fn a_topic_that_nobody_writes_to_is_compacted_in_time() {
             batch.push(&NewRecord::new("often", "x", 1));
             assert_eq!(peer.append("prices", 0, &batch).await.error_code, 0);
         }
-        assert_eq!(until_compacted(peer, 9, 2).await, [8]);
+        assert_eq!(wait_until_compacted(peer, 9, 2).await, [8]);
     });
 }
 
 #[test]
-fn of_a_compacted_topic_stays_the_newest_value_of_each_key() {
+fn compaction_keeps_the_latest_value_of_each_key() {
     with_settings(&[("log.cleaner.backoff.ms", "50")], async |peer| {
         peer.create("prices", 1).await;
         peer.set("prices", &[("cleanup.policy", "compact"), ("segment.bytes", "1048576")]).await;
@@ -68,7 +72,7 @@ fn of_a_compacted_topic_stays_the_newest_value_of_each_key() {
             batch.push(&NewRecord::new(key, value.clone(), 1));
             assert_eq!(peer.append("prices", 0, &batch).await.error_code, 0);
         }
-        let left = until_compacted(peer, 40, 20).await;
-        assert!(left.contains(&3) && left.contains(&39), "{left:?}");
+        let remaining = wait_until_compacted(peer, 40, 20).await;
+        assert!(remaining.contains(&3) && remaining.contains(&39), "{remaining:?}");
     });
 }

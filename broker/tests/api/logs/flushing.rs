@@ -6,12 +6,12 @@ use std::time::Duration;
 use wire::DeleteRecordsRequest;
 use wire::delete_records::request::{DeleteRecordsPartition, DeleteRecordsTopic};
 
-use crate::exchange::{Peer, text, with_settings};
+use crate::harness::{TestClient, text, with_settings};
 
-const TRIES: u32 = 500;
+const ATTEMPTS: u32 = 500;
 
 /// Runs `test` against a broker that flushes nothing of itself before the test is over.
-fn with_lazy_broker(test: impl AsyncFnOnce(&mut Peer, &Path)) {
+fn with_rarely_flushing_broker(test: impl AsyncFnOnce(&mut TestClient, &Path)) {
     let dir = tempfile::tempdir().expect("there is room for a folder");
     let data = dir.path().join("data");
     let settings = [
@@ -23,7 +23,7 @@ fn with_lazy_broker(test: impl AsyncFnOnce(&mut Peer, &Path)) {
 }
 
 /// How many records are known to be on disk.
-async fn flushed(peer: &mut Peer, data: &Path) -> i64 {
+async fn recovery_point(peer: &mut TestClient, data: &Path) -> i64 {
     // It deletes nothing, and writes the checkpoints.
     let partition = DeleteRecordsPartition { offset: 0, ..Default::default() };
     let topic = DeleteRecordsTopic {
@@ -33,7 +33,7 @@ async fn flushed(peer: &mut Peer, data: &Path) -> i64 {
     };
     let request =
         DeleteRecordsRequest { topics: vec![topic], timeout_ms: 1000, ..Default::default() };
-    assert_eq!(peer.ask_newest(request).await.topics[0].partitions[0].error_code, 0);
+    assert_eq!(peer.call_latest(request).await.topics[0].partitions[0].error_code, 0);
     let checkpoint = data.join("recovery-point-offset-checkpoint");
     let checkpoint = std::fs::read_to_string(checkpoint).expect("it was written");
     let line = checkpoint.lines().find_map(|line| line.strip_prefix("orders 0 "));
@@ -41,9 +41,9 @@ async fn flushed(peer: &mut Peer, data: &Path) -> i64 {
 }
 
 /// Waits until all `count` records are on disk.
-async fn all_flushed(peer: &mut Peer, data: &Path, count: i64) {
-    for _ in 0..TRIES {
-        if flushed(peer, data).await == count {
+async fn wait_until_flushed(peer: &mut TestClient, data: &Path, count: i64) {
+    for _ in 0..ATTEMPTS {
+        if recovery_point(peer, data).await == count {
             return;
         }
         #[expect(clippy::disallowed_methods, reason = "a client waits in real time")]
@@ -53,31 +53,31 @@ async fn all_flushed(peer: &mut Peer, data: &Path, count: i64) {
 }
 
 #[test]
-fn so_many_records_are_flushed_at_once() {
-    with_lazy_broker(async |peer, data| {
+fn flush_messages_triggers_a_flush() {
+    with_rarely_flushing_broker(async |peer, data| {
         peer.create("orders", 1).await;
         peer.set("orders", &[("flush.messages", "3")]).await;
         for n in [0, 2, 4] {
             peer.produce("orders", 0, &[1, 2]).await;
             match n {
                 // Less than three wait.
-                0 | 4 => assert_eq!(flushed(peer, data).await, n),
-                _ => all_flushed(peer, data, n + 2).await,
+                0 | 4 => assert_eq!(recovery_point(peer, data).await, n),
+                _ => wait_until_flushed(peer, data, n + 2).await,
             }
         }
     });
 }
 
 #[test]
-fn no_record_waits_longer_for_the_disk_than_the_topic_says() {
-    with_lazy_broker(async |peer, data| {
+fn flush_ms_bounds_the_time_to_a_flush() {
+    with_rarely_flushing_broker(async |peer, data| {
         peer.create("orders", 1).await;
         peer.produce("orders", 0, &[1]).await;
-        assert_eq!(flushed(peer, data).await, 0);
+        assert_eq!(recovery_point(peer, data).await, 0);
         peer.set("orders", &[("flush.ms", "20")]).await;
         for count in [2, 3, 4] {
             peer.produce("orders", 0, &[1]).await;
-            all_flushed(peer, data, count).await;
+            wait_until_flushed(peer, data, count).await;
         }
     });
 }

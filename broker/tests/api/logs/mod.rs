@@ -1,6 +1,6 @@
 //! What lies on the disk after requests, and what is answered when that is damaged.
 
 mod compaction;
-mod damage;
+mod compression;
+mod corruption;
 mod flushing;
-mod packing;

@@ -8,38 +8,41 @@ use std::path::Path;
 use wire::InitProducerIdRequest;
 use wire::record::{BatchBuilder, Codec, NewRecord};
 
-use crate::exchange::{text, versions, with_broker, with_settings};
+use crate::harness::{text, versions, with_broker, with_settings};
 
 #[test]
-fn every_version_of_init_producer_id_gives_an_id_that_nobody_had() {
+fn every_version_of_init_producer_id_returns_a_unique_id() {
     with_broker(async |peer| {
         let mut ids = Vec::new();
         for version in versions::<InitProducerIdRequest>() {
             let request = InitProducerIdRequest { transactional_id: None, ..Default::default() };
-            let given = peer.ask(request, version).await;
-            assert_eq!((given.error_code, given.producer_epoch), (0, 0), "v{version}");
-            assert!(!ids.contains(&given.producer_id) && given.producer_id >= 0);
-            ids.push(given.producer_id);
+            let response = peer.call(request, version).await;
+            assert_eq!((response.error_code, response.producer_epoch), (0, 0), "v{version}");
+            assert!(!ids.contains(&response.producer_id) && response.producer_id >= 0);
+            ids.push(response.producer_id);
         }
     });
 }
 
 #[test]
-fn a_producer_that_comes_back_with_its_id_gets_a_new_one() {
+fn producer_that_sends_its_old_id_gets_a_new_one() {
     with_broker(async |peer| {
-        let ask = |producer_id, producer_epoch| InitProducerIdRequest {
+        let request = |producer_id, producer_epoch| InitProducerIdRequest {
             transactional_id: None,
             producer_id,
             producer_epoch,
             ..Default::default()
         };
-        let first = peer.ask(ask(-1, -1), 5).await;
+        let first = peer.call(request(-1, -1), 5).await;
         for version in 3..=5 {
-            let second = peer.ask(ask(first.producer_id, 0), version).await;
+            let second = peer.call(request(first.producer_id, 0), version).await;
             assert_eq!((second.error_code, second.producer_epoch), (0, 0));
             assert_ne!(second.producer_id, first.producer_id);
-            let half = peer.ask(ask(first.producer_id, -1), version).await;
-            assert_eq!((half.error_code, half.producer_id, half.producer_epoch), (42, -1, -1));
+            let without_epoch = peer.call(request(first.producer_id, -1), version).await;
+            assert_eq!(
+                (without_epoch.error_code, without_epoch.producer_id, without_epoch.producer_epoch),
+                (42, -1, -1)
+            );
         }
     });
 }
@@ -50,7 +53,7 @@ fn an_empty_transactional_id_is_an_invalid_request() {
         for version in versions::<InitProducerIdRequest>() {
             let transactional_id = Some(text(""));
             let request = InitProducerIdRequest { transactional_id, ..Default::default() };
-            assert_eq!(peer.ask(request, version).await.error_code, 42);
+            assert_eq!(peer.call(request, version).await.error_code, 42);
         }
     });
 }
@@ -58,22 +61,22 @@ fn an_empty_transactional_id_is_an_invalid_request() {
 const PARTITIONS: i32 = 8;
 
 /// How many producers the partitions of a stopped broker remember, all together.
-fn remembered(data: &Path) -> u64 {
-    let of = |index: i32| {
+fn producer_count(data: &Path) -> u64 {
+    let snapshot_bytes = |index: i32| {
         let files = std::fs::read_dir(data.join(format!("orders-{index}"))).expect("it is there");
         let files = files.map(|file| file.expect("it can be read"));
         let is_snapshot = |name: &Path| name.extension().is_some_and(|kind| kind == "snapshot");
         let snapshots = files.filter(|file| is_snapshot(&file.path()));
-        let newest = snapshots.max_by_key(std::fs::DirEntry::file_name).expect("it has one");
-        newest.metadata().expect("it is there").len()
+        let latest = snapshots.max_by_key(std::fs::DirEntry::file_name).expect("it has one");
+        latest.metadata().expect("it is there").len()
     };
     // Behind its head a snapshot has as many bytes for each.
-    (0..PARTITIONS).map(|index| (of(index) - 10) / 46).sum()
+    (0..PARTITIONS).map(|index| (snapshot_bytes(index) - 10) / 46).sum()
 }
 
 /// Whoever writes under ever new ids would else fill the memory of a broker, and again with each start.
 #[test]
-fn a_broker_remembers_no_more_producers_than_it_has_memory_for() {
+fn producer_state_is_bounded_by_memory() {
     let dir = tempfile::tempdir().expect("there is room for a folder");
     let data = dir.path().join("data");
     let run = |memory_bytes: &str, ids: Range<i64>| {
@@ -95,12 +98,12 @@ fn a_broker_remembers_no_more_producers_than_it_has_memory_for() {
                 }
             }
         });
-        remembered(&data)
+        producer_count(&data)
     };
     assert_eq!(run("100000000", 0..400), 3200);
     // A few hundred stay in each partition.
     for ids in [400..401, 401..800] {
-        let remembered = run("1000000", ids);
-        assert!((1000..2500).contains(&remembered), "{remembered}");
+        let producer_count = run("1000000", ids);
+        assert!((1000..2500).contains(&producer_count), "{producer_count}");
     }
 }

@@ -13,7 +13,7 @@ use wire::{
     ProduceResponse, TxnOffsetCommitRequest, frame,
 };
 
-use crate::exchange::{Peer, text, versions, with_broker};
+use crate::harness::{TestClient, text, versions, with_broker};
 
 const ID: &str = "billing";
 
@@ -35,10 +35,10 @@ fn init_request((producer_id, producer_epoch): Producer) -> InitProducerIdReques
 }
 
 /// Starts a new instance. The previous transaction is complete afterwards.
-async fn init(peer: &mut Peer) -> Producer {
+async fn init(peer: &mut TestClient) -> Producer {
     assert_eq!(peer.coordinator(ID, 1, 4).await.error_code, 0);
     for _ in 0..100 {
-        let response = peer.ask(init_request((-1, -1)), 5).await;
+        let response = peer.call(init_request((-1, -1)), 5).await;
         if code(response.error_code) != ErrorCode::ConcurrentTransactions {
             assert_eq!(response.error_code, 0);
             return (response.producer_id, response.producer_epoch);
@@ -48,7 +48,7 @@ async fn init(peer: &mut Peer) -> Producer {
 }
 
 async fn add(
-    peer: &mut Peer,
+    peer: &mut TestClient,
     producer: Producer,
     partitions: &[i32],
     version: i16,
@@ -64,7 +64,7 @@ async fn add(
         }],
         ..Default::default()
     };
-    let topic = peer.ask(request, version).await.results_by_topic_v3_and_below.remove(0);
+    let topic = peer.call(request, version).await.results_by_topic_v3_and_below.remove(0);
     topic.results_by_partition.iter().map(|it| code(it.partition_error_code)).collect()
 }
 
@@ -86,12 +86,17 @@ fn produce_request(producer: Producer, sequence: i32) -> ProduceRequest {
     }
 }
 
-async fn produce(peer: &mut Peer, producer: Producer, version: i16) -> ErrorCode {
-    let response = peer.ask(produce_request(producer, 0), version).await;
+async fn produce(peer: &mut TestClient, producer: Producer, version: i16) -> ErrorCode {
+    let response = peer.call(produce_request(producer, 0), version).await;
     code(response.responses[0].partition_responses[0].error_code)
 }
 
-async fn end(peer: &mut Peer, producer: Producer, committed: bool, version: i16) -> ErrorCode {
+async fn end(
+    peer: &mut TestClient,
+    producer: Producer,
+    committed: bool,
+    version: i16,
+) -> ErrorCode {
     let (producer_id, producer_epoch) = producer;
     let request = EndTxnRequest {
         transactional_id: text(ID),
@@ -100,10 +105,10 @@ async fn end(peer: &mut Peer, producer: Producer, committed: bool, version: i16)
         committed,
         ..Default::default()
     };
-    code(peer.ask(request, version).await.error_code)
+    code(peer.call(request, version).await.error_code)
 }
 
-async fn stable_offset(peer: &mut Peer) -> (ErrorCode, i64) {
+async fn stable_offset(peer: &mut TestClient) -> (ErrorCode, i64) {
     let topic = OffsetFetchRequestTopic {
         name: text("orders"),
         partition_indexes: vec![0],
@@ -115,7 +120,7 @@ async fn stable_offset(peer: &mut Peer) -> (ErrorCode, i64) {
         require_stable: true,
         ..Default::default()
     };
-    let partition = peer.ask(request, 7).await.topics.remove(0).partitions.remove(0);
+    let partition = peer.call(request, 7).await.topics.remove(0).partitions.remove(0);
     (code(partition.error_code), partition.committed_offset)
 }
 
@@ -151,19 +156,23 @@ fn pipelined_batches_keep_their_order_during_verification() {
 }
 
 #[test]
-fn a_fenced_producer_gets_the_error_that_its_version_knows() {
+fn a_fenced_producer_gets_the_error_code_for_its_request_version() {
     with_broker(async |peer| {
         peer.create("orders", 1).await;
         let old = init(peer).await;
         assert_eq!(produce(peer, old, 12).await, ErrorCode::None);
         init(peer).await;
-        let fenced = |is_known| {
-            if is_known { ErrorCode::ProducerFenced } else { ErrorCode::InvalidProducerEpoch }
+        let fenced = |supports_producer_fenced| {
+            if supports_producer_fenced {
+                ErrorCode::ProducerFenced
+            } else {
+                ErrorCode::InvalidProducerEpoch
+            }
         };
         for version in versions::<EndTxnRequest>() {
             assert_eq!(end(peer, old, true, version).await, fenced(version >= 2));
             assert_eq!(add(peer, old, &[0], version.min(3)).await, [fenced(version >= 2)]);
-            let response = peer.ask(init_request(old), version.max(3)).await;
+            let response = peer.call(init_request(old), version.max(3)).await;
             assert_eq!(code(response.error_code), fenced(version >= 4));
         }
         assert_eq!(produce(peer, old, 12).await, ErrorCode::InvalidProducerEpoch);
@@ -171,7 +180,7 @@ fn a_fenced_producer_gets_the_error_that_its_version_knows() {
             let request =
                 InitProducerIdRequest { transaction_timeout_ms, ..init_request((-1, -1)) };
             assert_eq!(
-                code(peer.ask(request, 5).await.error_code),
+                code(peer.call(request, 5).await.error_code),
                 ErrorCode::InvalidTransactionTimeout
             );
         }
@@ -194,7 +203,7 @@ fn offsets_take_effect_only_with_a_commit_at_every_version() {
                         producer_epoch,
                         ..Default::default()
                     };
-                    assert_eq!(peer.ask(request, version).await.error_code, 0);
+                    assert_eq!(peer.call(request, version).await.error_code, 0);
                 }
                 let partitions = vec![TxnOffsetCommitRequestPartition {
                     committed_offset,
@@ -215,15 +224,15 @@ fn offsets_take_effect_only_with_a_commit_at_every_version() {
                     ..Default::default()
                 };
                 assert_eq!(
-                    peer.ask(request.clone(), version).await.topics[0].partitions[0].error_code,
+                    peer.call(request.clone(), version).await.topics[0].partitions[0].error_code,
                     0
                 );
-                let stranger = TxnOffsetCommitRequest {
+                let unknown_member = TxnOffsetCommitRequest {
                     member_id: text("gone"),
                     generation_id_or_member_epoch: 1,
                     ..request
                 };
-                let response = peer.ask(stranger, version.max(3)).await;
+                let response = peer.call(unknown_member, version.max(3)).await;
                 assert_eq!(
                     code(response.topics[0].partitions[0].error_code),
                     ErrorCode::UnknownMemberId
@@ -247,7 +256,7 @@ fn transactions_are_described_and_listed_with_filters() {
             transactional_ids: vec![text(ID), text("other")],
             ..Default::default()
         };
-        let states = peer.ask(request, 0).await.transaction_states;
+        let states = peer.call(request, 0).await.transaction_states;
         assert_eq!(states[0].topics[0].partitions, [0, 1]);
         assert_eq!(code(states[1].error_code), ErrorCode::TransactionalIdNotFound);
 
@@ -265,14 +274,14 @@ fn transactions_are_described_and_listed_with_filters() {
             (ListTransactionsRequest { producer_id_filters: vec![-5], ..all() }, 0),
         ] {
             assert_eq!(
-                peer.ask(request.clone(), 2).await.transaction_states.len(),
+                peer.call(request.clone(), 2).await.transaction_states.len(),
                 count,
                 "{request:?}"
             );
         }
-        assert_eq!(peer.ask(state("Odd"), 0).await.unknown_state_filters, ["Odd"]);
+        assert_eq!(peer.call(state("Odd"), 0).await.unknown_state_filters, ["Odd"]);
         assert_eq!(
-            code(peer.ask(pattern(")("), 2).await.error_code),
+            code(peer.call(pattern(")("), 2).await.error_code),
             ErrorCode::InvalidRegularExpression
         );
     });
@@ -286,7 +295,7 @@ fn a_transaction_of_version_2_starts_at_sequence_zero() {
         for (sequence, expected) in
             [(1, ErrorCode::OutOfOrderSequenceNumber), (0, ErrorCode::None), (1, ErrorCode::None)]
         {
-            let response = peer.ask(produce_request(producer, sequence), 12).await;
+            let response = peer.call(produce_request(producer, sequence), 12).await;
             assert_eq!(code(response.responses[0].partition_responses[0].error_code), expected);
         }
     });

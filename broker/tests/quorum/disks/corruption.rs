@@ -5,19 +5,21 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use client::Admin;
-use client::admin::OffsetAt;
+use client::admin::OffsetSpec;
 use storage::repair::Repair;
 use world::OpenMode;
 
 use crate::cluster::{Cluster, NODES, run_with};
-use crate::tiers::bucket::{TOPIC, alter, bound, has_all, partition, produce, read, value};
-use crate::topics::{create_on, in_sync};
+use crate::tiers::bucket::{
+    TOPIC, alter, assert_records, list_offset, partition, produce, read, value,
+};
+use crate::topics::{create_on, wait_for_isr};
 
 const START: usize = 20;
 const END: usize = 100;
 
 #[derive(Clone, Copy, Debug)]
-enum Harm {
+enum Fault {
     /// In a text file, this changes the last number to another valid one.
     FlipNearEnd,
     FlipAnywhere,
@@ -27,7 +29,7 @@ enum Harm {
 async fn stop_all(cluster: &Cluster, nodes: &[i32]) {
     nodes.iter().for_each(|id| cluster.stop(*id));
     let stopped = |it: &Cluster| nodes.iter().all(|id| !it.simulation.is_running(it.host(*id)));
-    cluster.within(Duration::from_secs(60), "they stop", stopped).await;
+    cluster.wait_until(Duration::from_secs(60), "they stop", stopped).await;
 }
 
 /// Writes two segments in two leader epochs, deletes the first records, and stops. Returns broker 1's files.
@@ -35,15 +37,15 @@ async fn prepare(cluster: &Cluster, nodes: &[i32]) -> Vec<(PathBuf, u64)> {
     if nodes.len() == 1 {
         cluster.keep_only_first();
     }
-    cluster.settle().await;
+    cluster.wait_until_ready().await;
     create_on(cluster, 1, TOPIC, nodes).await;
     let admin = Admin::new(cluster.clients());
     alter(&admin, &[("segment.bytes", "1048576"), ("min.insync.replicas", "2")]).await;
     produce(cluster, 0..50).await;
     stop_all(cluster, &[1]).await;
     cluster.start(1);
-    cluster.settle().await;
-    in_sync(cluster, 1, TOPIC, nodes.len()).await;
+    cluster.wait_until_ready().await;
+    wait_for_isr(cluster, 1, TOPIC, nodes.len()).await;
     produce(cluster, 50..END).await;
     admin.delete_records(&[(partition(), START as i64)].into()).await.expect("they are deleted");
     // Broker 1 stops last, so that it stays eligible to lead.
@@ -61,19 +63,19 @@ async fn prepare(cluster: &Cluster, nodes: &[i32]) -> Vec<(PathBuf, u64)> {
 #[expect(clippy::print_stdout, reason = "names the case that fails")]
 fn for_each_file(nodes: &[i32], check: &impl AsyncFn(&Cluster, &Path)) {
     let mut kinds = BTreeSet::new();
-    for (round, harm) in (1..).zip([Harm::FlipNearEnd, Harm::FlipAnywhere, Harm::Halve]) {
+    for (round, fault) in (1..).zip([Fault::FlipNearEnd, Fault::FlipAnywhere, Fault::Halve]) {
         for index in 0.. {
-            let (harmed, _) = run_with(round, &[], async |cluster| {
+            let (file_kind, _) = run_with(round, &[], async |cluster| {
                 let (path, len) = prepare(cluster, nodes).await.into_iter().nth(index)?;
-                println!("{harm:?} {}", path.display());
+                println!("{fault:?} {}", path.display());
                 let (simulation, host) = (&cluster.simulation, cluster.host(1));
-                let anywhere = simulation.random(&index.to_string()).within(0..len);
-                match harm {
-                    Harm::FlipNearEnd => simulation.disk(host).rot(&path, len - 2, 0),
-                    Harm::FlipAnywhere => {
-                        simulation.disk(host).rot(&path, anywhere, index as u8 % 8)
+                let random_position = simulation.random(&index.to_string()).in_range(0..len);
+                match fault {
+                    Fault::FlipNearEnd => simulation.disk(host).corrupt(&path, len - 2, 0),
+                    Fault::FlipAnywhere => {
+                        simulation.disk(host).corrupt(&path, random_position, index as u8 % 8)
                     }
-                    Harm::Halve => simulation
+                    Fault::Halve => simulation
                         .world(host)
                         .disk
                         .open(&path, OpenMode::Write)
@@ -81,65 +83,67 @@ fn for_each_file(nodes: &[i32], check: &impl AsyncFn(&Cluster, &Path)) {
                 }
                 .expect("the file exists");
                 nodes.iter().for_each(|id| cluster.start(*id));
-                let is_decided = |it: &Cluster| it.serves(1) || it.start_failure(1).is_some();
-                cluster.within(Duration::from_secs(30), "it starts or refuses", is_decided).await;
-                if let Some(why) = cluster.start_failure(1) {
-                    assert!(path.starts_with("/data/__cluster_metadata"), "{why}");
+                let has_outcome = |it: &Cluster| it.is_serving(1) || it.start_failure(1).is_some();
+                cluster
+                    .wait_until(Duration::from_secs(30), "it starts or refuses", has_outcome)
+                    .await;
+                if let Some(reason) = cluster.start_failure(1) {
+                    assert!(path.starts_with("/data/__cluster_metadata"), "{reason}");
                     assert!(
-                        why.contains(&*path.to_string_lossy()) && why.contains("hint:"),
-                        "{why}"
+                        reason.contains(&*path.to_string_lossy()) && reason.contains("hint:"),
+                        "{reason}"
                     );
                 }
                 check(cluster, &path).await;
                 Some(path.file_name()?.to_str()?.trim_start_matches(char::is_numeric).to_owned())
             });
-            let Some(kind) = harmed else { break };
+            let Some(kind) = file_kind else { break };
             kinds.insert(kind);
         }
     }
     assert!(kinds.len() >= 19, "{kinds:?}");
 }
 
-async fn is_whole(cluster: &Cluster) {
+async fn assert_no_loss(cluster: &Cluster) {
     let admin = Admin::new(cluster.clients());
-    assert_eq!(bound(&admin, OffsetAt::Earliest).await, START as i64);
-    has_all(cluster, START, END).await;
+    assert_eq!(list_offset(&admin, OffsetSpec::Earliest).await, START as i64);
+    assert_records(cluster, START, END).await;
 }
 
 #[test]
-fn damage_to_any_file_of_one_of_three_replicas_loses_nothing() {
+fn corruption_of_any_file_of_one_of_three_replicas_loses_nothing() {
     for_each_file(&NODES, &async |cluster, _| {
         if cluster.start_failure(1).is_some() {
             cluster.wipe(1);
             cluster.start(1);
         }
-        cluster.settle().await;
-        in_sync(cluster, 2, TOPIC, 3).await;
+        cluster.wait_until_ready().await;
+        wait_for_isr(cluster, 2, TOPIC, 3).await;
         cluster.elect_preferred().await;
-        is_whole(cluster).await;
-        in_sync(cluster, 2, TOPIC, 3).await;
+        assert_no_loss(cluster).await;
+        wait_for_isr(cluster, 2, TOPIC, 3).await;
         stop_all(cluster, &[1]).await;
-        is_whole(cluster).await;
+        assert_no_loss(cluster).await;
     });
 }
 
 #[test]
-fn damage_to_any_file_of_the_only_replica_is_harmless_or_reported_and_repairable() {
+fn corruption_of_any_file_of_the_only_replica_is_harmless_or_repairable() {
     for_each_file(&[1], &async |cluster, path| {
         let world = || cluster.simulation.world(cluster.host(1));
         if cluster.start_failure(1).is_some() {
             let recovery = broker::Recovery::open(&world(), Path::new("/data"));
             let recovery = recovery.expect("the hint works");
-            assert_eq!(recovery.found().is_log_damaged, path.ends_with("quorum.log"));
-            recovery.carry_out().expect("it is recovered");
+            assert_eq!(recovery.info().is_log_damaged, path.ends_with("quorum.log"));
+            recovery.execute().expect("it is recovered");
             cluster.start(1);
-            cluster.settle().await;
+            cluster.wait_until_ready().await;
             let files = cluster.simulation.disk(cluster.host(1)).files();
             assert!(files.iter().any(|(path, _)| path.ends_with("00000000000000000000.log")));
             return;
         }
         if path.extension().is_none_or(|kind| kind != "log") {
-            return is_whole(cluster).await;
+            return assert_no_loss(cluster).await;
         }
         stop_all(cluster, &[1]).await;
         let world = world();
@@ -151,21 +155,21 @@ fn damage_to_any_file_of_the_only_replica_is_harmless_or_reported_and_repairable
         repair.remove_damage().expect("it is repaired");
         drop(repair);
         cluster.start(1);
-        cluster.settle().await;
+        cluster.wait_until_ready().await;
         produce(cluster, END..END + 1).await;
-        let found: BTreeMap<_, _> =
+        let actual: BTreeMap<_, _> =
             read(cluster, START as i64).await.into_iter().map(|it| (it.offset, it.value)).collect();
-        let kept = (START..=END).filter(|offset| !lost.contains(&(*offset as i64)));
+        let expected = (START..=END).filter(|offset| !lost.contains(&(*offset as i64)));
         assert!(
-            found == kept.map(|offset| (offset as i64, Some(value(offset)))).collect(),
+            actual == expected.map(|offset| (offset as i64, Some(value(offset)))).collect(),
             "{:?}",
-            found.keys()
+            actual.keys()
         );
     });
 }
 
 #[test]
-fn a_missing_segment_or_directory_is_copied_again_and_deletes_nothing() {
+fn missing_segment_or_directory_is_replicated_again_without_loss() {
     for missing in ["orders-0/00000000000000000000.log", "orders-0", "__cluster_metadata"] {
         run_with(4, &[], async |cluster| {
             prepare(cluster, &NODES).await;
@@ -184,7 +188,7 @@ fn a_missing_segment_or_directory_is_copied_again_and_deletes_nothing() {
                 );
             }
             cluster.elect_preferred().await;
-            is_whole(cluster).await;
+            assert_no_loss(cluster).await;
         });
     }
 }
@@ -200,12 +204,12 @@ fn a_missing_identity_and_a_wrong_leader_epoch_are_repaired_without_loss() {
             cluster.simulation.disk(cluster.host(1)).files().into_iter().map(|(path, _)| path);
         let last =
             logs.rfind(|it| it.starts_with(dir) && it.extension() == Some("log".as_ref())).unwrap();
-        cluster.simulation.disk(cluster.host(1)).rot(&last, 15, 6).unwrap();
+        cluster.simulation.disk(cluster.host(1)).corrupt(&last, 15, 6).unwrap();
         Repair::plan(&*world.disk, dir).unwrap().remove_damage().unwrap();
         cluster.start(1);
-        cluster.settle().await;
+        cluster.wait_until_ready().await;
         assert_eq!(cluster.directory(1), identity);
-        is_whole(cluster).await;
+        assert_no_loss(cluster).await;
     });
 }
 
@@ -217,29 +221,29 @@ fn recovery_keeps_all_metadata_if_the_header_or_first_entry_is_corrupt() {
             let (simulation, host) = (&cluster.simulation, cluster.host(1));
             simulation
                 .disk(host)
-                .rot(Path::new("/data/__cluster_metadata/quorum.log"), position, 0)
+                .corrupt(Path::new("/data/__cluster_metadata/quorum.log"), position, 0)
                 .unwrap();
             let recovery = broker::Recovery::open(&simulation.world(host), Path::new("/data"));
-            recovery.unwrap().carry_out().unwrap();
+            recovery.unwrap().execute().unwrap();
             cluster.start(1);
-            cluster.settle().await;
-            is_whole(cluster).await;
+            cluster.wait_until_ready().await;
+            assert_no_loss(cluster).await;
         });
     }
 }
 
 #[test]
-fn a_corrupt_batch_that_nobody_reads_is_found_and_replicated_again() {
+fn unread_corrupt_batch_is_found_and_replicated_again() {
     run_with(6321, &[("klamm.tail.cache.bytes", "0")], async |cluster| {
-        cluster.settle().await;
+        cluster.wait_until_ready().await;
         create_on(cluster, 1, TOPIC, &NODES).await;
         produce(cluster, 0..END).await;
         cluster.simulation.sleep(Duration::from_secs(5)).await;
         let disk = cluster.simulation.world(cluster.host(2)).disk;
         let path = Path::new("/data/orders-0/00000000000000000000.log");
         let intact = disk.read(path).unwrap();
-        let (file, at) = (disk.open(path, OpenMode::Write).unwrap(), 1000);
-        file.write_all_at(&[std::io::IoSlice::new(&[!intact[at]])], at as u64).unwrap();
+        let (file, position) = (disk.open(path, OpenMode::Write).unwrap(), 1000);
+        file.write_all_at(&[std::io::IoSlice::new(&[!intact[position]])], position as u64).unwrap();
         cluster.simulation.sleep(Duration::from_secs(3700)).await;
         assert!(disk.read(path).unwrap() == intact);
     });

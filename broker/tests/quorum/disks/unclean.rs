@@ -2,37 +2,39 @@
 
 use std::time::Duration;
 
-use client::admin::{Committed, OffsetAt};
+use client::admin::{CommittedOffset, OffsetSpec};
 use client::{Admin, Consumer, ConsumerOptions, GroupConsumer, GroupOptions};
 
 use crate::cluster::{Cluster, NODES, run_with};
-use crate::tiers::bucket::{TOPIC, alter, elect_unclean, has_all, leader, partition, produce};
-use crate::topics::{create_on, in_sync};
+use crate::tiers::bucket::{
+    TOPIC, alter, assert_records, elect_unclean, leader, partition, produce,
+};
+use crate::topics::{create_on, wait_for_isr};
 
 /// Brokers without a vote, so that the quorum outlasts them.
 const FIRST: i32 = 4;
 const SECOND: i32 = 5;
 
-async fn pause(cluster: &Cluster, seconds: u64) {
+async fn sleep_secs(cluster: &Cluster, seconds: u64) {
     cluster.simulation.sleep(Duration::from_secs(seconds)).await;
 }
 
 #[test]
-fn an_unclean_election_passes_over_an_empty_preferred_replica() {
+fn unclean_election_skips_an_empty_preferred_replica() {
     run_with(6301, &[("min.insync.replicas", "1")], async |cluster| {
         [FIRST, SECOND].into_iter().for_each(|id| cluster.start(id));
-        let through = cluster.settle().await;
-        let (admin, last) = (Admin::new(cluster.clients()), through % 3 + 1);
-        create_on(cluster, through, TOPIC, &[FIRST, SECOND, last]).await;
+        let via = cluster.wait_until_ready().await;
+        let (admin, last) = (Admin::new(cluster.clients()), via % 3 + 1);
+        create_on(cluster, via, TOPIC, &[FIRST, SECOND, last]).await;
         cluster.kill(FIRST);
-        in_sync(cluster, through, TOPIC, 2).await;
+        wait_for_isr(cluster, via, TOPIC, 2).await;
         produce(cluster, 0..20).await;
         cluster.kill(SECOND);
-        in_sync(cluster, through, TOPIC, 1).await;
+        wait_for_isr(cluster, via, TOPIC, 1).await;
         cluster.kill(last);
         [FIRST, SECOND].into_iter().for_each(|id| cluster.start(id));
-        cluster.settle().await;
-        pause(cluster, 3).await;
+        cluster.wait_until_ready().await;
+        sleep_secs(cluster, 3).await;
 
         let preview = admin.preview_unclean_election(Some(&[partition()])).await.unwrap();
         let text = preview[&partition()].clone().unwrap().unwrap();
@@ -43,8 +45,8 @@ fn an_unclean_election_passes_over_an_empty_preferred_replica() {
         assert_eq!(leader(&admin).await, None);
         let elected = admin.elect_leaders(true, Some(&[partition()])).await.unwrap();
         assert_eq!(elected[&partition()].clone().unwrap(), Some(text));
-        in_sync(cluster, through, TOPIC, 2).await;
-        has_all(cluster, 0, 20).await;
+        wait_for_isr(cluster, via, TOPIC, 2).await;
+        assert_records(cluster, 0, 20).await;
     });
 }
 
@@ -52,8 +54,8 @@ fn an_unclean_election_passes_over_an_empty_preferred_replica() {
 fn after_a_power_loss_the_last_broker_to_start_does_not_win_with_a_shorter_log() {
     let settings = [("min.insync.replicas", "2"), ("klamm.flush.interval.ms", "60000")];
     run_with(6302, &settings, async |cluster| {
-        let through = cluster.settle().await;
-        create_on(cluster, through, TOPIC, &NODES).await;
+        let via = cluster.wait_until_ready().await;
+        create_on(cluster, via, TOPIC, &NODES).await;
         produce(cluster, 0..20).await;
         for id in [1, 2] {
             let disk = cluster.simulation.world(cluster.host(id)).disk;
@@ -61,40 +63,40 @@ fn after_a_power_loss_the_last_broker_to_start_does_not_win_with_a_shorter_log()
         }
         NODES.into_iter().for_each(|id| cluster.power_loss(id));
         [1, 2].into_iter().for_each(|id| cluster.start(id));
-        cluster.settle().await;
-        pause(cluster, 10).await;
+        cluster.wait_until_ready().await;
+        sleep_secs(cluster, 10).await;
         cluster.start(3);
-        let through = cluster.settle().await;
-        in_sync(cluster, through, TOPIC, 3).await;
-        has_all(cluster, 0, 20).await;
+        let via = cluster.wait_until_ready().await;
+        wait_for_isr(cluster, via, TOPIC, 3).await;
+        assert_records(cluster, 0, 20).await;
     });
 }
 
 #[test]
 fn after_a_power_loss_two_of_three_brokers_serve_an_fsync_topic() {
     run_with(6303, &[("min.insync.replicas", "2")], async |cluster| {
-        let through = cluster.settle().await;
-        create_on(cluster, through, TOPIC, &NODES).await;
+        let via = cluster.wait_until_ready().await;
+        create_on(cluster, via, TOPIC, &NODES).await;
         alter(&Admin::new(cluster.clients()), &[("klamm.durability", "fsync")]).await;
-        pause(cluster, 1).await;
+        sleep_secs(cluster, 1).await;
         produce(cluster, 0..20).await;
         NODES.into_iter().for_each(|id| cluster.power_loss(id));
         [1, 2].into_iter().for_each(|id| cluster.start(id));
-        cluster.settle().await;
-        pause(cluster, 10).await;
+        cluster.wait_until_ready().await;
+        sleep_secs(cluster, 10).await;
         produce(cluster, 20..30).await;
-        has_all(cluster, 0, 30).await;
+        assert_records(cluster, 0, 30).await;
     });
 }
 
 /// Writes 20 records to both replicas and 20 more to the first alone.
-async fn leave_second_behind(cluster: &Cluster) -> Admin {
+async fn make_second_lag(cluster: &Cluster) -> Admin {
     [FIRST, SECOND].into_iter().for_each(|id| cluster.start(id));
-    let through = cluster.settle().await;
-    create_on(cluster, through, TOPIC, &[FIRST, SECOND]).await;
+    let via = cluster.wait_until_ready().await;
+    create_on(cluster, via, TOPIC, &[FIRST, SECOND]).await;
     produce(cluster, 0..20).await;
     cluster.kill(SECOND);
-    in_sync(cluster, through, TOPIC, 1).await;
+    wait_for_isr(cluster, via, TOPIC, 1).await;
     produce(cluster, 20..40).await;
     Admin::new(cluster.clients())
 }
@@ -102,25 +104,26 @@ async fn leave_second_behind(cluster: &Cluster) -> Admin {
 async fn elect_second(cluster: &Cluster, admin: &Admin) {
     cluster.kill(FIRST);
     cluster.start(SECOND);
-    cluster.settle().await;
+    cluster.wait_until_ready().await;
     elect_unclean(cluster, admin, SECOND).await;
 }
 
 #[test]
-fn groups_resume_where_the_log_was_cut_although_it_has_grown_since() {
+fn groups_resume_at_the_truncation_offset_after_the_log_has_regrown() {
     let settings = [("min.insync.replicas", "1"), ("offsets.topic.num.partitions", "1")];
     run_with(6304, &settings, async |cluster| {
-        let admin = leave_second_behind(cluster).await;
+        let admin = make_second_lag(cluster).await;
         let commit = async |group, offset| {
-            let offsets = [(partition(), Committed { offset, ..Default::default() })].into();
+            let offsets = [(partition(), CommittedOffset { offset, ..Default::default() })].into();
             admin.commit_offsets(group, &offsets).await.unwrap();
         };
         let positions = async || {
-            let mut all = vec![admin.share_offsets("workers").await.unwrap()[&partition()].start];
+            let mut offsets =
+                vec![admin.share_offsets("workers").await.unwrap()[&partition()].start];
             for group in ["ahead", "behind", "later"] {
-                all.push(admin.fetch_offsets(group).await.unwrap()[&partition()].offset);
+                offsets.push(admin.fetch_offsets(group).await.unwrap()[&partition()].offset);
             }
-            all
+            offsets
         };
         admin.alter_share_offsets("workers", &[(partition(), 40)].into()).await.unwrap();
         commit("ahead", 40).await;
@@ -132,22 +135,22 @@ fn groups_resume_where_the_log_was_cut_although_it_has_grown_since() {
 
         NODES.into_iter().for_each(|id| cluster.kill(id));
         NODES.into_iter().for_each(|id| cluster.start(id));
-        cluster.settle().await;
+        cluster.wait_until_ready().await;
         assert_eq!(positions().await, [20, 20, 10, 45]);
     });
 }
 
 #[test]
-fn a_returning_leader_sets_its_committed_records_aside_and_counts_them() {
+fn returning_leader_moves_truncated_committed_records_aside() {
     let settings = [("min.insync.replicas", "1"), ("klamm.http.listener", "{address}:9644")];
     run_with(6305, &settings, async |cluster| {
-        let admin = leave_second_behind(cluster).await;
+        let admin = make_second_lag(cluster).await;
         // Until the high watermark is in the checkpoint.
-        pause(cluster, 70).await;
+        sleep_secs(cluster, 70).await;
         elect_second(cluster, &admin).await;
         cluster.start(FIRST);
-        let through = cluster.settle().await;
-        in_sync(cluster, through, TOPIC, 2).await;
+        let via = cluster.wait_until_ready().await;
+        wait_for_isr(cluster, via, TOPIC, 2).await;
         let metrics = cluster.metrics(FIRST).await;
         assert!(metrics.contains("\nklamm_truncated_committed_records_total 20\n"), "{metrics}");
         assert!(metrics.contains("/data/orders-0-truncated."), "{metrics}");
@@ -155,31 +158,31 @@ fn a_returning_leader_sets_its_committed_records_aside_and_counts_them() {
 }
 
 #[test]
-fn running_consumers_go_back_to_where_the_log_was_cut() {
+fn running_consumers_rewind_to_the_truncation_offset() {
     let settings = [("min.insync.replicas", "1"), ("offsets.topic.num.partitions", "1")];
     run_with(6306, &settings, async |cluster| {
-        let admin = leave_second_behind(cluster).await;
+        let admin = make_second_lag(cluster).await;
         let options = GroupOptions {
-            start: OffsetAt::Earliest,
+            start: OffsetSpec::Earliest,
             session_timeout: Duration::from_secs(120),
             ..GroupOptions::new("readers", vec![TOPIC.into()])
         };
-        let reading = ConsumerOptions { detects_truncation: false, ..Default::default() };
-        let mut member = GroupConsumer::new(cluster.clients(), options, reading);
-        let mut alone = Consumer::new(cluster.clients(), ConsumerOptions::default());
-        alone.seek(partition(), 0);
+        let consumer_options = ConsumerOptions { detects_truncation: false, ..Default::default() };
+        let mut member = GroupConsumer::new(cluster.clients(), options, consumer_options);
+        let mut standalone = Consumer::new(cluster.clients(), ConsumerOptions::default());
+        standalone.seek(partition(), 0);
         while member.positions().get(&partition()) != Some(&40) {
             member.poll().await.unwrap();
         }
         member.commit().await.unwrap();
-        assert_eq!(alone.poll().await.unwrap().len(), 40);
+        assert_eq!(standalone.poll().await.unwrap().len(), 40);
 
         elect_second(cluster, &admin).await;
         produce(cluster, 20..50).await;
         let mut offsets = [(); 2].map(|()| std::collections::BTreeSet::new());
         for _ in 0..30 {
             offsets[0].extend(member.poll().await.unwrap_or_default().iter().map(|it| it.offset));
-            offsets[1].extend(alone.poll().await.unwrap().iter().map(|it| it.offset));
+            offsets[1].extend(standalone.poll().await.unwrap().iter().map(|it| it.offset));
         }
         assert_eq!(offsets, [(20..50).collect(), (20..50).collect()]);
     });
@@ -189,20 +192,20 @@ fn running_consumers_go_back_to_where_the_log_was_cut() {
 fn a_quorum_recovery_lowers_offsets_to_the_end_of_the_surviving_log() {
     let settings = [("min.insync.replicas", "1"), ("offsets.topic.num.partitions", "1")];
     run_with(6307, &settings, async |cluster| {
-        let through = cluster.settle().await;
-        create_on(cluster, through, TOPIC, &NODES).await;
+        let via = cluster.wait_until_ready().await;
+        create_on(cluster, via, TOPIC, &NODES).await;
         produce(cluster, 0..20).await;
         // As if records up to this offset had reached only the lost brokers.
         let admin = Admin::new(cluster.clients());
-        let offsets = [(partition(), Committed { offset: 40, ..Default::default() })].into();
+        let offsets = [(partition(), CommittedOffset { offset: 40, ..Default::default() })].into();
         admin.commit_offsets("readers", &offsets).await.unwrap();
         NODES.into_iter().for_each(|id| cluster.kill(id));
         [2, 3].into_iter().for_each(|id| cluster.wipe(id));
-        crate::recover::recover(cluster, 1);
+        crate::recovery::recover(cluster, 1);
         NODES.into_iter().for_each(|id| cluster.start(id));
-        cluster.settle().await;
+        cluster.wait_until_ready().await;
         produce(cluster, 20..50).await;
-        has_all(cluster, 0, 50).await;
+        assert_records(cluster, 0, 50).await;
         assert_eq!(admin.fetch_offsets("readers").await.unwrap()[&partition()].offset, 20);
     });
 }
@@ -214,24 +217,30 @@ fn offsets_are_lowered_if_the_only_replica_starts_without_its_last_records() {
         &[("min.insync.replicas", "1"), ("klamm.flush.interval.ms", "60000")],
         async |cluster| {
             cluster.start(FIRST);
-            let through = cluster.settle().await;
-            create_on(cluster, through, TOPIC, &[FIRST]).await;
+            let via = cluster.wait_until_ready().await;
+            create_on(cluster, via, TOPIC, &[FIRST]).await;
             let admin = Admin::new(cluster.clients());
             alter(&admin, &[("klamm.durability", "replicated")]).await;
             produce(cluster, 0..20).await;
-            pause(cluster, 70).await;
+            sleep_secs(cluster, 70).await;
             let disk = cluster.simulation.world(cluster.host(FIRST)).disk;
             let log = std::path::Path::new("/data/orders-0/00000000000000000000.log");
-            let kept = disk.read(log).unwrap();
+            let flushed_bytes = disk.read(log).unwrap();
             produce(cluster, 20..40).await;
-            let offsets = [(partition(), Committed { offset: 40, ..Default::default() })].into();
+            let offsets =
+                [(partition(), CommittedOffset { offset: 40, ..Default::default() })].into();
             admin.commit_offsets("readers", &offsets).await.unwrap();
             // This writes a checkpoint with the high watermark, before the next flush.
             admin.delete_records(&[(partition(), 1)].into()).await.unwrap();
             cluster.kill(FIRST);
-            cluster.simulation.world(cluster.host(FIRST)).disk.write_atomic(log, &kept).unwrap();
+            cluster
+                .simulation
+                .world(cluster.host(FIRST))
+                .disk
+                .write_atomic(log, &flushed_bytes)
+                .unwrap();
             cluster.start(FIRST);
-            cluster.settle().await;
+            cluster.wait_until_ready().await;
             produce(cluster, 20..50).await;
             assert_eq!(admin.fetch_offsets("readers").await.unwrap()[&partition()].offset, 20);
         },

@@ -13,9 +13,9 @@ const LISTENER: &str = "klamm.schema.registry.security.listener";
 
 #[test]
 fn a_credential_of_a_disabled_mechanism_does_not_log_in() {
-    let more = [(LISTENER, "client"), ("sasl.enabled.mechanisms", "SCRAM-SHA-512")];
-    run_with(2, &[&ENABLED[..], &SASL, &more].concat(), async |cluster| {
-        cluster.settle().await;
+    let extra = [(LISTENER, "client"), ("sasl.enabled.mechanisms", "SCRAM-SHA-512")];
+    run_with(2, &[&ENABLED[..], &SASL, &extra].concat(), async |cluster| {
+        cluster.wait_until_ready().await;
         let line = format!("GET /subjects Basic {}", BASE64_STANDARD.encode("app:secret"));
         set_password(cluster, "app", Hash::Sha256, "secret").await;
         assert_eq!(rest(cluster, 1, &line, &json!({})).await["error_code"], 401);
@@ -27,14 +27,14 @@ fn a_credential_of_a_disabled_mechanism_does_not_log_in() {
 #[test]
 fn subjects_need_the_acls_of_their_topic() {
     run_with(1, &[&ENABLED[..], &SASL, &[(LISTENER, "client")]].concat(), async |cluster| {
-        cluster.settle().await;
+        cluster.wait_until_ready().await;
         set_password(cluster, "app", Hash::Sha512, "a:b").await;
         allow(cluster, Operation::Write, ResourceType::Topic, "orders").await;
         let admin = client::Admin::new(cluster.clients());
         for target in ["/subjects/hidden/versions", "/subjects/:.orders:hidden/versions"] {
             admin.registry("POST", target, &schema("Hidden")).await.unwrap();
         }
-        let ask = async |login: &str, line: &str| {
+        let send = async |login: &str, line: &str| {
             rest(
                 cluster,
                 2,
@@ -44,12 +44,12 @@ fn subjects_need_the_acls_of_their_topic() {
             .await
         };
         assert_eq!(get(cluster, 1, "/subjects").await["error_code"], 401);
-        assert_eq!(ask("app:wrong", "GET /subjects").await["error_code"], 401);
-        assert_eq!(ask("app:a:b", "POST /subjects/orders-value/versions").await["id"], 3);
-        assert_eq!(ask("app:a:b", "GET /subjects").await, json!(["orders-value"]));
+        assert_eq!(send("app:wrong", "GET /subjects").await["error_code"], 401);
+        assert_eq!(send("app:a:b", "POST /subjects/orders-value/versions").await["id"], 3);
+        assert_eq!(send("app:a:b", "GET /subjects").await, json!(["orders-value"]));
         let in_context = "POST /contexts/.test/subjects/orders-value/versions";
-        assert_eq!(ask("app:a:b", in_context).await["id"], 4);
-        assert_eq!(ask("app:a:b", "GET /contexts").await, json!([".", ".test"]));
+        assert_eq!(send("app:a:b", in_context).await["id"], 4);
+        assert_eq!(send("app:a:b", "GET /contexts").await, json!([".", ".test"]));
         for line in [
             "GET /contexts/.orders/schemas/ids/2",
             "POST /subjects/:.orders:hidden/versions",
@@ -62,7 +62,7 @@ fn subjects_need_the_acls_of_their_topic() {
             "PUT /config/orders-value",
             "PUT /mode",
         ] {
-            assert_eq!(ask("app:a:b", line).await["error_code"], 40301, "{line}");
+            assert_eq!(send("app:a:b", line).await["error_code"], 40301, "{line}");
         }
         cluster.kill(3);
         cluster.unset(LISTENER);

@@ -23,9 +23,9 @@ async fn is_closed(cluster: &Cluster, stream: &mut Box<dyn Stream>) -> bool {
 }
 
 #[test]
-fn idle_connections_to_the_probe_port_make_room_and_time_out() {
+fn idle_connections_to_the_probe_port_are_evicted_and_time_out() {
     run_with(1, &ENABLED, async |cluster| {
-        cluster.settle().await;
+        cluster.wait_until_ready().await;
         let mut idle = Vec::new();
         for _ in 0..100 {
             idle.push(open(cluster, 9644).await);
@@ -40,10 +40,10 @@ fn idle_connections_to_the_probe_port_make_room_and_time_out() {
 
 #[test]
 fn the_registry_port_has_the_connection_limits_of_a_listener() {
-    let more =
+    let extra =
         [("klamm.schema.registry.security.listener", "client"), ("max.connections.per.ip", "2")];
-    run_with(2, &[&ENABLED[..], &SASL, &more].concat(), async |cluster| {
-        cluster.settle().await;
+    run_with(2, &[&ENABLED[..], &SASL, &extra].concat(), async |cluster| {
+        cluster.wait_until_ready().await;
         let (mut first, _second) = (open(cluster, 8081).await, open(cluster, 8081).await);
         assert!(is_closed(cluster, &mut open(cluster, 8081).await).await);
         first.write_all(b"GET /subjects HTTP/1.1\r\n\r\n").await.unwrap();

@@ -4,7 +4,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use client::admin::LevelChange;
+use client::admin::UpgradeType;
 use futures_util::future::{join, join_all};
 
 use super::{ENABLED, get, leader_of, pause, register, schema};
@@ -15,7 +15,7 @@ use crate::tiers::bucket::SETTINGS;
 fn concurrent_registrations_survive_crashes_with_distinct_ids() {
     for seed in 0..2 {
         run_with(seed, &ENABLED, async |cluster| {
-            cluster.settle().await;
+            cluster.wait_until_ready().await;
             let (acknowledged, is_done) = (RefCell::new(BTreeMap::new()), Cell::new(false));
             let client = async |broker: i32| {
                 for number in (0..).take_while(|_| !is_done.get()) {
@@ -49,20 +49,20 @@ fn concurrent_registrations_survive_crashes_with_distinct_ids() {
                     victims.iter().for_each(|id| cluster.power_loss(*id));
                     pause(cluster, 4).await;
                     victims.iter().for_each(|id| cluster.start(*id));
-                    cluster.settle().await;
+                    cluster.wait_until_ready().await;
                 }
                 is_done.set(true);
             };
             Box::pin(join(join_all(NODES.map(&client)), faults)).await;
             assert!(acknowledged.borrow().len() > 50);
             for (id, name) in acknowledged.take() {
-                let found =
+                let response =
                     get(cluster, id as i32 % 3 + 1, &format!("/subjects/{name}-value/versions/1"))
                         .await;
                 assert_eq!(
-                    (found["id"].as_i64(), &found["schema"]),
+                    (response["id"].as_i64(), &response["schema"]),
                     (Some(id), &schema(&name)["schema"]),
-                    "{found}"
+                    "{response}"
                 );
             }
         });
@@ -70,9 +70,9 @@ fn concurrent_registrations_survive_crashes_with_distinct_ids() {
 }
 
 #[test]
-fn schemas_come_back_from_the_bucket() {
+fn schemas_are_restored_from_the_bucket() {
     run_with(3, &[&ENABLED[..], &SETTINGS].concat(), async |cluster| {
-        cluster.settle().await;
+        cluster.wait_until_ready().await;
         assert_eq!(register(cluster, 1, "orders").await, Some(1));
         pause(cluster, 130).await;
         for (mode, next) in [("read-only", None), ("true", Some(100_002))] {
@@ -82,11 +82,11 @@ fn schemas_come_back_from_the_bucket() {
             });
             cluster.set("klamm.tier.restore", mode);
             NODES.into_iter().for_each(|id| cluster.start(id));
-            cluster.settle().await;
+            cluster.wait_until_ready().await;
             pause(cluster, 30).await;
             for broker in NODES {
-                let found = get(cluster, broker, "/schemas/ids/1").await;
-                assert_eq!(found["schema"], schema("orders")["schema"], "{mode}: {found}");
+                let response = get(cluster, broker, "/schemas/ids/1").await;
+                assert_eq!(response["schema"], schema("orders")["schema"], "{mode}: {response}");
             }
             assert_eq!(register(cluster, 2, "payments").await, next);
         }
@@ -96,13 +96,13 @@ fn schemas_come_back_from_the_bucket() {
 #[test]
 fn the_registry_is_read_only_without_its_feature_level() {
     run_with(0, &ENABLED, async |cluster| {
-        cluster.settle().await;
+        cluster.wait_until_ready().await;
         let id = register(cluster, 1, "orders").await.unwrap();
         let admin = client::admin::Admin::new(cluster.clients());
-        let lower = |change| admin.update_feature("klamm.schema.version", 0, change, false);
-        let refused = lower(LevelChange::SafeDowngrade).await.unwrap_err().to_string();
-        assert!(refused.contains("may have contexts"), "{refused}");
-        lower(LevelChange::UnsafeDowngrade).await.unwrap();
+        let downgrade = |change| admin.update_feature("klamm.schema.version", 0, change, false);
+        let error = downgrade(UpgradeType::SafeDowngrade).await.unwrap_err().to_string();
+        assert!(error.contains("may have contexts"), "{error}");
+        downgrade(UpgradeType::UnsafeDowngrade).await.unwrap();
         pause(cluster, 1).await;
         assert_eq!(register(cluster, 2, "payments").await, None);
         assert_eq!(register(cluster, 2, "orders").await, Some(id));

@@ -30,7 +30,7 @@ async fn set(cluster: &Cluster, key: &str, value: &str) {
 
 /// Creates the topic and its schema, and connects to its leader.
 async fn prepare(cluster: &Cluster, level: &str) -> (i32, Connection) {
-    cluster.settle().await;
+    cluster.wait_until_ready().await;
     cluster.create("orders").await;
     set(cluster, "value.validation", level).await;
     let leader = leader_of(cluster, "orders").await;
@@ -39,7 +39,7 @@ async fn prepare(cluster: &Cluster, level: &str) -> (i32, Connection) {
 }
 
 async fn send(
-    to: &Connection,
+    connection: &Connection,
     mut batch: BatchBuilder,
     values: &[Option<&[u8]>],
 ) -> PartitionProduceResponse {
@@ -57,7 +57,8 @@ async fn send(
         vec![TopicProduceData { name: "orders".into(), partition_data, ..Default::default() }];
     let request =
         wire::ProduceRequest { acks: -1, timeout_ms: 20_000, topic_data, ..Default::default() };
-    to.ask_at(&request, 11, Duration::from_secs(30))
+    connection
+        .send_with_version(&request, 11, Duration::from_secs(30))
         .await
         .unwrap()
         .responses
@@ -66,30 +67,38 @@ async fn send(
         .remove(0)
 }
 
-async fn code(to: &Connection, value: Option<&[u8]>) -> i16 {
-    send(to, BatchBuilder::new(Codec::Zstd), &[value]).await.error_code
+async fn produce_error(connection: &Connection, value: Option<&[u8]>) -> i16 {
+    send(connection, BatchBuilder::new(Codec::Zstd), &[value]).await.error_code
 }
 
 #[test]
 fn each_level_and_mode_takes_effect() {
     run_with(1, &ENABLED, async |cluster| {
-        let (leader, to) = &prepare(cluster, "full").await;
-        let response = send(to, BatchBuilder::new(Codec::Lz4), &[GOOD, None, BAD_PAYLOAD]).await;
+        let (leader, connection) = &prepare(cluster, "full").await;
+        let response =
+            send(connection, BatchBuilder::new(Codec::Lz4), &[GOOD, None, BAD_PAYLOAD]).await;
         assert_eq!((response.error_code, response.record_errors[0].batch_index), (INVALID, 2));
         assert_eq!(
             response.error_message.unwrap(),
             "record 2 has an invalid value: field paid: a boolean must be 0 or 1"
         );
-        assert_eq!(code(to, Some(&vec![0; 33 << 20])).await, ErrorCode::MessageTooLarge.number());
+        assert_eq!(
+            produce_error(connection, Some(&vec![0; 33 << 20])).await,
+            ErrorCode::MessageTooLarge.number()
+        );
 
         set(cluster, "value.validation", "id").await;
         register(cluster, 1, "other").await;
         assert_eq!(
-            [code(to, BAD_PAYLOAD).await, code(to, SECOND_ID).await, code(to, Some(b"{}")).await],
+            [
+                produce_error(connection, BAD_PAYLOAD).await,
+                produce_error(connection, SECOND_ID).await,
+                produce_error(connection, Some(b"{}")).await
+            ],
             [0, INVALID, INVALID]
         );
         set(cluster, "value.subject", "o*").await;
-        assert_eq!(code(to, SECOND_ID).await, 0);
+        assert_eq!(produce_error(connection, SECOND_ID).await, 0);
 
         set(cluster, "value.subject", "plain").await;
         set(cluster, "value.validation", "json").await;
@@ -100,11 +109,17 @@ fn each_level_and_mode_takes_effect() {
             &json!({"schemaType": "JSON", "schema": r#"{"type":"object"}"#}),
         )
         .await;
-        assert_eq!([code(to, Some(b"{}")).await, code(to, Some(b"[]")).await], [0, INVALID]);
+        assert_eq!(
+            [
+                produce_error(connection, Some(b"{}")).await,
+                produce_error(connection, Some(b"[]")).await
+            ],
+            [0, INVALID]
+        );
         set(cluster, "key.validation", "id").await;
-        assert_eq!(code(to, None).await, INVALID);
+        assert_eq!(produce_error(connection, None).await, INVALID);
         set(cluster, "validation.mode", "audit").await;
-        assert_eq!(code(to, None).await, 0);
+        assert_eq!(produce_error(connection, None).await, 0);
         let page = cluster.metrics(*leader).await;
         let count = |action| {
             page.lines()
@@ -117,9 +132,9 @@ fn each_level_and_mode_takes_effect() {
 }
 
 #[test]
-fn the_verdict_on_a_record_does_not_depend_on_the_size_of_its_batch() {
+fn validation_of_a_record_does_not_depend_on_the_size_of_its_batch() {
     run_with(4, &ENABLED, async |cluster| {
-        let (_, to) = &prepare(cluster, "json").await;
+        let (_, connection) = &prepare(cluster, "json").await;
         set(cluster, "value.subject", "plain").await;
         // Each record is charged about 25,000 steps.
         let schema = json!({"enum": ["a", "b".repeat(400_000)]}).to_string();
@@ -127,11 +142,11 @@ fn the_verdict_on_a_record_does_not_depend_on_the_size_of_its_batch() {
         rest(cluster, 1, "POST /subjects/plain/versions", &body).await;
         let batch = || BatchBuilder::new(Codec::Lz4);
         let mut values: Vec<Option<&[u8]>> = vec![Some(br#""a""#); 5000];
-        assert_eq!(send(to, batch(), &values).await.error_code, 0);
+        assert_eq!(send(connection, batch(), &values).await.error_code, 0);
         values.push(Some(br#""c""#));
-        let response = send(to, batch(), &values).await;
+        let response = send(connection, batch(), &values).await;
         assert_eq!((response.error_code, response.record_errors[0].batch_index), (INVALID, 5000));
-        let response = send(to, batch(), &vec![values[0]; 90_000]).await;
+        let response = send(connection, batch(), &vec![values[0]; 90_000]).await;
         assert_eq!(response.error_code, ErrorCode::MessageTooLarge.number());
     });
 }
@@ -139,17 +154,18 @@ fn the_verdict_on_a_record_does_not_depend_on_the_size_of_its_batch() {
 #[test]
 fn waiting_batches_keep_their_order_and_retries_are_deduplicated() {
     run_with(2, &ENABLED, async |cluster| {
-        let (leader, to) = &prepare(cluster, "full").await;
-        let numbered = async |(sequence, value)| {
-            send(to, BatchBuilder::new(Codec::None).producer(7, 0, sequence), &[value]).await
+        let (leader, connection) = &prepare(cluster, "full").await;
+        let send_sequence = async |(sequence, value)| {
+            send(connection, BatchBuilder::new(Codec::None).producer(7, 0, sequence), &[value])
+                .await
         };
         // Only the first needs a schema, which is not compiled yet.
-        let responses = join_all([(0, GOOD), (1, None), (2, None)].map(&numbered)).await;
+        let responses = join_all([(0, GOOD), (1, None), (2, None)].map(&send_sequence)).await;
         assert_eq!(responses.iter().map(|it| it.base_offset).collect::<Vec<_>>(), [0, 1, 2]);
         rest(cluster, leader % 3 + 1, "DELETE /subjects/orders-value", &Value::Null).await;
         pause(cluster, 2).await;
-        assert_eq!(numbered((3, GOOD)).await.error_code, INVALID);
-        assert_eq!(numbered((0, GOOD)).await.base_offset, 0);
+        assert_eq!(send_sequence((3, GOOD)).await.error_code, INVALID);
+        assert_eq!(send_sequence((0, GOOD)).await.base_offset, 0);
     });
 }
 
@@ -159,14 +175,14 @@ fn an_outage_of_the_registry_delays_only_unknown_ids() {
         3,
         &[&ENABLED[..], &[("offsets.topic.replication.factor", "1")]].concat(),
         async |cluster| {
-            let (leader, to) = &prepare(cluster, "full").await;
+            let (leader, connection) = &prepare(cluster, "full").await;
             let registry = leader_of(cluster, "__schema_registry").await;
             assert_ne!(registry, *leader, "the topics are placed on different brokers");
             pause(cluster, 2).await;
             cluster.kill(registry);
             pause(cluster, 10).await;
             assert_eq!(
-                [code(to, GOOD).await, code(to, SECOND_ID).await],
+                [produce_error(connection, GOOD).await, produce_error(connection, SECOND_ID).await],
                 [0, ErrorCode::NotEnoughReplicas.number()]
             );
             assert_eq!(register(cluster, *leader, "orders").await, Some(1));

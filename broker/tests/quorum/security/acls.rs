@@ -1,6 +1,6 @@
 //! ACLs where a single request to a single broker does not show the result. `e2e` has the matrix of all APIs.
 
-use client::admin::LevelChange;
+use client::admin::UpgradeType;
 use wire::create_topics::request::CreatableTopic;
 use wire::metadata::request::MetadataRequestTopic;
 use wire::{CreateTopicsRequest, DescribeTopicPartitionsRequest, FetchRequest};
@@ -10,9 +10,9 @@ use crate::cluster::run_with;
 use crate::topics::create_on;
 
 #[test]
-fn a_forwarded_request_has_the_rights_of_its_client() {
+fn a_forwarded_request_is_authorized_as_its_client() {
     run_with(531, &SASL, async |cluster| {
-        let controller = cluster.settle().await;
+        let controller = cluster.wait_until_ready().await;
         let connection = app(cluster, controller % 3 + 1).await;
         allow(cluster, Operation::Create, ResourceType::Topic, "mine").await;
         let topics = ["mine", "theirs"].map(|name| CreatableTopic {
@@ -22,7 +22,7 @@ fn a_forwarded_request_has_the_rights_of_its_client() {
             ..Default::default()
         });
         let response = connection
-            .ask(&CreateTopicsRequest { topics: topics.into(), ..Default::default() }, TIMEOUT)
+            .send(&CreateTopicsRequest { topics: topics.into(), ..Default::default() }, TIMEOUT)
             .await
             .unwrap();
         assert!(
@@ -39,7 +39,7 @@ fn a_forwarded_request_has_the_rights_of_its_client() {
 #[test]
 fn denied_topics_are_neither_listed_nor_created() {
     run_with(532, &SASL, async |cluster| {
-        cluster.settle().await;
+        cluster.wait_until_ready().await;
         for name in ["mine", "theirs"] {
             cluster.create(name).await;
         }
@@ -50,7 +50,7 @@ fn denied_topics_are_neither_listed_nor_created() {
         let topics = ["missing", "new", "theirs"]
             .map(|name| MetadataRequestTopic { name: Some(name.into()), ..Default::default() });
         let response = connection
-            .ask(&MetadataRequest { topics: Some(topics.into()), ..Default::default() }, TIMEOUT)
+            .send(&MetadataRequest { topics: Some(topics.into()), ..Default::default() }, TIMEOUT)
             .await
             .unwrap();
         assert!(
@@ -60,9 +60,9 @@ fn denied_topics_are_neither_listed_nor_created() {
                 .map(|it| (it.error_code, it.topic_id.is_zero()))
                 .eq([(29, true); 3])
         );
-        assert_eq!(visible(&connection).await.unwrap(), ["mine"]);
+        assert_eq!(visible_topics(&connection).await.unwrap(), ["mine"]);
         let page = connection
-            .ask(
+            .send(
                 &DescribeTopicPartitionsRequest {
                     response_partition_limit: 1,
                     cursor: None,
@@ -80,23 +80,27 @@ fn denied_topics_are_neither_listed_nor_created() {
 #[test]
 fn deleting_an_acl_stops_an_open_fetch_session() {
     run_with(533, &SASL, async |cluster| {
-        cluster.settle().await;
+        cluster.wait_until_ready().await;
         create_on(cluster, 1, "orders", &[1]).await;
         let acl = allow(cluster, Operation::Read, ResourceType::Topic, "orders").await;
         let (connection, admin) = (app(cluster, 1).await, Admin::new(cluster.clients()));
         let first = connection
-            .ask_at(&FetchRequest { session_epoch: 0, ..fetch_request("orders") }, 12, TIMEOUT)
+            .send_with_version(
+                &FetchRequest { session_epoch: 0, ..fetch_request("orders") },
+                12,
+                TIMEOUT,
+            )
             .await
             .unwrap();
         assert_eq!(first.responses[0].partitions[0].error_code, 0);
         let downgrade = admin
-            .update_feature("klamm.metadata.version", 3, LevelChange::UnsafeDowngrade, false)
+            .update_feature("klamm.metadata.version", 3, UpgradeType::UnsafeDowngrade, false)
             .await;
         assert!(downgrade.unwrap_err().to_string().contains("has ACLs"));
         assert_eq!(admin.delete_acls(&[acl.clone().into()]).await.unwrap(), [acl]);
-        pause(cluster, 1).await;
+        sleep_secs(cluster, 1).await;
         let next = connection
-            .ask_at(
+            .send_with_version(
                 &FetchRequest {
                     session_id: first.session_id,
                     session_epoch: 1,
@@ -114,18 +118,19 @@ fn deleting_an_acl_stops_an_open_fetch_session() {
 #[test]
 fn a_client_cannot_act_as_a_follower_even_without_an_authorizer() {
     run_with(534, &SASL[..3], async |cluster| {
-        cluster.settle().await;
+        cluster.wait_until_ready().await;
         create_on(cluster, 1, "orders", &NODES).await;
         let request = FetchRequest { replica_id: 2, ..fetch_request("orders") };
-        let response = app(cluster, 1).await.ask_at(&request, 12, TIMEOUT).await.unwrap();
+        let response =
+            app(cluster, 1).await.send_with_version(&request, 12, TIMEOUT).await.unwrap();
         assert_eq!(response.responses[0].partitions[0].error_code, 29);
     });
 }
 
 #[test]
-fn subscriptions_and_loggers_need_rights_on_the_cluster() {
+fn subscriptions_and_loggers_need_cluster_permissions() {
     run_with(6409, &SASL, async |cluster| {
-        cluster.settle().await;
+        cluster.wait_until_ready().await;
         let user = app(cluster, 1).await;
         let subscribe = async || references::alter(&user, (16, "all"), 0, "metrics", "*").await;
         assert_eq!(subscribe().await, 31);

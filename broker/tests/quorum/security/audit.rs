@@ -41,7 +41,7 @@ impl Log {
 #[test]
 fn a_change_is_logged_with_its_operation_and_names() {
     run_with(591, &SASL, async |cluster| {
-        cluster.settle().await;
+        cluster.wait_until_ready().await;
         cluster.create("orders").await;
         let (admin, (log, _guard)) = (cluster.connect(1).await.unwrap(), Log::capture());
         for (operation, expected) in [
@@ -59,21 +59,21 @@ fn a_change_is_logged_with_its_operation_and_names() {
         log.expect("ssl.key.password=[hidden]");
 
         let all = MetadataRequest { topics: None, ..Default::default() };
-        let topic_id = admin.ask(&all, TIMEOUT).await.unwrap().topics[0].topic_id;
+        let topic_id = admin.send(&all, TIMEOUT).await.unwrap().topics[0].topic_id;
         let topics =
             vec![wire::delete_topics::request::DeleteTopicState { topic_id, ..Default::default() }];
         let request = wire::DeleteTopicsRequest { topics, ..Default::default() };
-        admin.ask(&request, TIMEOUT).await.unwrap();
+        admin.send(&request, TIMEOUT).await.unwrap();
         log.expect(&format!("orders (id {topic_id})"));
     });
 }
 
 #[test]
-fn only_internal_listeners_take_forwarded_schema_changes_and_those_are_logged() {
+fn forwarded_schema_changes_need_an_internal_listener_and_are_logged() {
     let registry =
         [("klamm.schema.registry.enable", "true"), ("klamm.schema.registry.listener", "")];
     run_with(592, &[&SASL[..3], &registry].concat(), async |cluster| {
-        cluster.settle().await;
+        cluster.wait_until_ready().await;
         let request = SchemaRegistryRequest {
             method: "POST".into(),
             target: "/subjects/s/versions".into(),
@@ -81,9 +81,9 @@ fn only_internal_listeners_take_forwarded_schema_changes_and_those_are_logged() 
             is_forwarded: true,
             ..Default::default()
         };
-        assert_eq!(app(cluster, 1).await.ask(&request, TIMEOUT).await.unwrap().error_code, 31);
+        assert_eq!(app(cluster, 1).await.send(&request, TIMEOUT).await.unwrap().error_code, 31);
         let (log, _guard) = Log::capture();
-        cluster.connect(1).await.unwrap().ask(&request, TIMEOUT).await.unwrap();
+        cluster.connect(1).await.unwrap().send(&request, TIMEOUT).await.unwrap();
         log.expect("forwarded POST /subjects/s/versions");
     });
 }

@@ -8,7 +8,7 @@ use crate::cluster::run_with;
 
 /// Connects to the coordinator of `g` as a user who may join it and describe the topic `mine`.
 async fn member(cluster: &Cluster) -> Connection {
-    cluster.settle().await;
+    cluster.wait_until_ready().await;
     for name in ["mine", "theirs"] {
         cluster.create(name).await;
     }
@@ -20,7 +20,7 @@ async fn member(cluster: &Cluster) -> Connection {
 }
 
 #[test]
-fn a_pattern_follows_the_acls() {
+fn a_regex_subscription_matches_only_authorized_topics() {
     run_with(571, &SASL, async |cluster| {
         let connection = member(cluster).await;
         let request = ConsumerGroupHeartbeatRequest {
@@ -33,7 +33,7 @@ fn a_pattern_follows_the_acls() {
         };
         let topics = async || {
             connection
-                .ask(&request, TIMEOUT)
+                .send(&request, TIMEOUT)
                 .await
                 .unwrap()
                 .assignment
@@ -48,7 +48,7 @@ fn a_pattern_follows_the_acls() {
 }
 
 #[test]
-fn internal_topics_are_created_with_the_rights_of_the_member() {
+fn internal_topics_are_created_with_the_permissions_of_the_member() {
     run_with(572, &SASL, async |cluster| {
         let connection = member(cluster).await;
         let subtopology = Subtopology {
@@ -66,7 +66,7 @@ fn internal_topics_are_created_with_the_rights_of_the_member() {
             warmup_tasks: Some(Vec::new()),
             ..Default::default()
         };
-        let join = async || connection.ask(&request, TIMEOUT).await.unwrap();
+        let join = async || connection.send(&request, TIMEOUT).await.unwrap();
         assert_eq!(join().await.error_code, 29);
         allow(cluster, Operation::Describe, ResourceType::Topic, "log").await;
         assert_eq!(
@@ -74,9 +74,9 @@ fn internal_topics_are_created_with_the_rights_of_the_member() {
             "missing topics: log; not authorized to create log"
         );
         allow(cluster, Operation::Create, ResourceType::Topic, "log").await;
-        assert_eq!(visible(&connection).await.unwrap(), ["mine"]);
+        assert_eq!(visible_topics(&connection).await.unwrap(), ["mine"]);
         join().await;
-        pause(cluster, 3).await;
+        sleep_secs(cluster, 3).await;
         assert_eq!(join().await.active_tasks.unwrap().len(), 1);
     });
 }

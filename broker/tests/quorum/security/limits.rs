@@ -16,7 +16,7 @@ use crate::topics::create_on;
 #[test]
 fn full_metadata_refuses_growth_until_something_is_deleted() {
     run_with(6311, &[("klamm.metadata.memory.bytes", "1000000")], async |cluster| {
-        cluster.settle().await;
+        cluster.wait_until_ready().await;
         let admin = Admin::new(cluster.clients());
         let create = async |name: &str, partitions| {
             let topic = NewTopic {
@@ -31,9 +31,9 @@ fn full_metadata_refuses_growth_until_something_is_deleted() {
             let changes = [(key.to_owned(), Some(value.to_owned()))].into();
             admin.alter_configs(&resource, &changes, false).await.map_err(|it| it.code())
         };
-        let refused = Err(Some(ErrorCode::PolicyViolation));
+        let rejected = Err(Some(ErrorCode::PolicyViolation));
         assert_eq!(create("first", 100).await, Ok(()));
-        assert_eq!(create("second", 100).await, refused);
+        assert_eq!(create("second", 100).await, rejected);
         let mut groups = 0;
         while set(
             ConfigResource::Group(format!("g{groups}")),
@@ -69,7 +69,8 @@ async fn write(cluster: &Cluster, mebibytes: &[usize]) -> Vec<i64> {
         vec![TopicProduceData { name: TOPIC.into(), partition_data, ..Default::default() }];
     let request = ProduceRequest { acks: 1, timeout_ms: 30_000, topic_data, ..Default::default() };
     let connection = cluster.connect(1).await.unwrap();
-    let response = connection.ask_at(&request, 12, Duration::from_secs(30)).await.unwrap();
+    let response =
+        connection.send_with_version(&request, 12, Duration::from_secs(30)).await.unwrap();
     response
         .responses
         .iter()
@@ -81,8 +82,8 @@ async fn write(cluster: &Cluster, mebibytes: &[usize]) -> Vec<i64> {
 #[test]
 fn a_batch_that_expands_a_lot_delays_only_its_own_connection() {
     run(6312, async |cluster| {
-        let through = cluster.settle().await;
-        create_on(cluster, through, TOPIC, &NODES).await;
+        let via = cluster.wait_until_ready().await;
+        create_on(cluster, via, TOPIC, &NODES).await;
         cluster.simulation.sleep(Duration::from_secs(2)).await;
         let read = Duration::from_secs(1)..Duration::from_secs(2);
         cluster

@@ -41,7 +41,7 @@ pub(crate) const SASL: [(&str, &str); 5] = [
     AUTHORIZER[1],
 ];
 
-async fn pause(cluster: &Cluster, seconds: u64) {
+async fn sleep_secs(cluster: &Cluster, seconds: u64) {
     cluster.simulation.sleep(Duration::from_secs(seconds)).await;
 }
 
@@ -98,7 +98,7 @@ pub(crate) async fn set_password(cluster: &Cluster, user: &str, hash: Hash, pass
     let credential =
         NewCredential { user, hash, password, iterations: 4096, salt: Some(b"canary-salt") };
     Admin::new(cluster.clients()).set_credential(&credential).await.unwrap();
-    pause(cluster, 1).await;
+    sleep_secs(cluster, 1).await;
 }
 
 /// Creates the user `app`, and connects as that user.
@@ -123,7 +123,7 @@ pub(crate) async fn allow(
         permission: Permission::Allow,
     };
     Admin::new(cluster.clients()).create_acls(std::slice::from_ref(&acl)).await.unwrap();
-    pause(cluster, 1).await;
+    sleep_secs(cluster, 1).await;
     acl
 }
 
@@ -134,9 +134,9 @@ async fn log_in(
     message: &str,
 ) -> Result<SaslAuthenticateResponse, client::Error> {
     let handshake = SaslHandshakeRequest { mechanism: mechanism.into(), ..Default::default() };
-    assert_eq!(connection.ask(&handshake, TIMEOUT).await?.error_code, 0);
+    assert_eq!(connection.send(&handshake, TIMEOUT).await?.error_code, 0);
     connection
-        .ask(
+        .send(
             &SaslAuthenticateRequest {
                 auth_bytes: message.to_owned().into(),
                 ..Default::default()
@@ -147,9 +147,9 @@ async fn log_in(
 }
 
 /// The topics that a connection sees, or `None` if it is closed.
-async fn visible(connection: &Connection) -> Option<Vec<String>> {
+async fn visible_topics(connection: &Connection) -> Option<Vec<String>> {
     let response = connection
-        .ask(&MetadataRequest { topics: None, ..Default::default() }, TIMEOUT)
+        .send(&MetadataRequest { topics: None, ..Default::default() }, TIMEOUT)
         .await
         .ok()?;
     Some(response.topics.iter().flat_map(|it| &it.name).map(ToString::to_string).collect())
@@ -171,7 +171,7 @@ async fn create_topic(connection: &Connection, name: &str, settings: &[(&str, &s
         ..Default::default()
     };
     let request = wire::CreateTopicsRequest { topics: vec![topic], ..Default::default() };
-    connection.ask(&request, TIMEOUT).await.unwrap().topics[0].error_code
+    connection.send(&request, TIMEOUT).await.unwrap().topics[0].error_code
 }
 
 fn fetch_request(topic: &str) -> wire::FetchRequest {

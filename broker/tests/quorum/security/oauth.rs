@@ -55,7 +55,7 @@ impl Signer {
     }
 }
 
-async fn present(cluster: &Cluster, token: &str) -> Result<Connection, String> {
+async fn log_in_with_token(cluster: &Cluster, token: &str) -> Result<Connection, String> {
     let connection = connect(cluster, 1, &ClientSecurity::default()).await.unwrap();
     let response =
         log_in(&connection, "OAUTHBEARER", &format!("n,,\x01auth=Bearer {token}\x01\x01"))
@@ -69,7 +69,7 @@ fn forged_foreign_and_expired_tokens_are_rejected() {
     run_with(511, &[&SASL[..], &OAUTH].concat(), async |cluster| {
         let idp = Signer::new("1");
         write(cluster, "/jwks", &idp.jwks());
-        cluster.settle().await;
+        cluster.wait_until_ready().await;
         let (valid, now) =
             (idp.token(cluster, "sub", "app"), cluster.client.clock.wall_ms() / 1000);
         let unsigned = format!(
@@ -92,13 +92,13 @@ fn forged_foreign_and_expired_tokens_are_rejected() {
             (idp.token(cluster, "aud", ()), "no aud claim"),
             (idp.token(cluster, "sub", ""), "no sub claim"),
         ] {
-            let error = present(cluster, &token).await.err().expect(expected);
+            let error = log_in_with_token(cluster, &token).await.err().expect(expected);
             assert!(error.contains(expected), "{error}");
         }
-        let connection = present(cluster, &valid).await.unwrap();
-        assert!(visible(&connection).await.is_some());
-        pause(cluster, 21).await;
-        assert!(visible(&connection).await.is_none(), "the session ends with the token");
+        let connection = log_in_with_token(cluster, &valid).await.unwrap();
+        assert!(visible_topics(&connection).await.is_some());
+        sleep_secs(cluster, 21).await;
+        assert!(visible_topics(&connection).await.is_none(), "the session ends with the token");
     });
 }
 
@@ -106,10 +106,10 @@ fn forged_foreign_and_expired_tokens_are_rejected() {
 fn keys_are_fetched_on_demand_and_survive_an_outage() {
     let url = ("sasl.oauthbearer.jwks.endpoint.url", "http://{address-3}:80/keys");
     run_with(512, &[&SASL[..], &OAUTH, &[url]].concat(), async |cluster| {
-        cluster.settle().await;
+        cluster.wait_until_ready().await;
         let (old, new) = (Signer::new("old"), Signer::new("new"));
         let attempt = async |signer: &Signer| {
-            present(cluster, &signer.token(cluster, "sub", "app")).await.map(drop)
+            log_in_with_token(cluster, &signer.token(cluster, "sub", "app")).await.map(drop)
         };
         assert!(
             attempt(&old).await.unwrap_err().contains("closed the connection"),

@@ -11,36 +11,38 @@ async fn set_default(cluster: &Cluster, kind: &str, key: &str, rate: Option<f64>
         .alter_quotas(&[(kind.into(), None)].into(), &[(key, rate)])
         .await
         .unwrap();
-    pause(cluster, 1).await;
+    sleep_secs(cluster, 1).await;
 }
 
 #[test]
 fn connections_on_all_shards_share_a_quota_and_replication_is_exempt() {
     run_with(541, &[&SASL[..3], &[("klamm.shards", "2")]].concat(), async |cluster| {
-        cluster.settle().await;
+        cluster.wait_until_ready().await;
         crate::topics::create_on(cluster, 1, "orders", &NODES).await;
         let connections = [app(cluster, 1).await, app(cluster, 1).await];
         set_default(cluster, "user", "producer_byte_rate", Some(10_000.0)).await;
         set_default(cluster, "client-id", "consumer_byte_rate", Some(1000.0)).await;
-        let (began, request) = (cluster.simulation.elapsed(), produce_request("orders", 900));
-        let sent =
-            join_all((0..120).map(|n| connections[n % 2].ask_at(&request, 12, TIMEOUT))).await;
+        let (started_at, request) = (cluster.simulation.elapsed(), produce_request("orders", 900));
+        let responses =
+            join_all((0..120).map(|n| connections[n % 2].send_with_version(&request, 12, TIMEOUT)))
+                .await;
         // 120 kB, less a burst of one second.
-        assert!((10..12).contains(&(cluster.simulation.elapsed() - began).as_secs()));
-        assert!(sent[100].as_ref().unwrap().throttle_time_ms > 0);
+        assert!((10..12).contains(&(cluster.simulation.elapsed() - started_at).as_secs()));
+        assert!(responses[100].as_ref().unwrap().throttle_time_ms > 0);
         assert!(
-            sent.into_iter()
+            responses
+                .into_iter()
                 .all(|it| it.unwrap().responses[0].partition_responses[0].error_code == 0)
         );
-        let began = cluster.simulation.elapsed();
+        let started_at = cluster.simulation.elapsed();
         for _ in 0..12 {
-            connections[0].ask_at(&fetch_request("orders"), 12, TIMEOUT).await.unwrap();
+            connections[0].send_with_version(&fetch_request("orders"), 12, TIMEOUT).await.unwrap();
         }
-        assert!((9..11).contains(&(cluster.simulation.elapsed() - began).as_secs()));
+        assert!((9..11).contains(&(cluster.simulation.elapsed() - started_at).as_secs()));
         set_default(cluster, "client-id", "consumer_byte_rate", None).await;
         assert_eq!(
             connections[0]
-                .ask_at(&fetch_request("orders"), 12, TIMEOUT)
+                .send_with_version(&fetch_request("orders"), 12, TIMEOUT)
                 .await
                 .unwrap()
                 .throttle_time_ms,
@@ -56,15 +58,15 @@ fn connections_on_all_shards_share_a_quota_and_replication_is_exempt() {
 #[test]
 fn new_connections_are_limited_by_address_and_by_user() {
     run_with(542, &SASL, async |cluster| {
-        cluster.settle().await;
+        cluster.wait_until_ready().await;
         app(cluster, 1).await;
         let user = password(cluster, "PLAIN", "app", "secret");
-        let attempt = async |_| visible(&connect(cluster, 1, &user).await.ok()?).await;
+        let attempt = async |_| visible_topics(&connect(cluster, 1, &user).await.ok()?).await;
         for (kind, accepted, seconds) in [("user", 10, 4.0), ("ip", 4, 1.0)] {
             set_default(cluster, kind, "connection_creation_rate", Some(2.0)).await;
-            let began = cluster.simulation.elapsed();
+            let started_at = cluster.simulation.elapsed();
             assert_eq!(join_all((0..10).map(&attempt)).await.iter().flatten().count(), accepted);
-            assert_eq!((cluster.simulation.elapsed() - began).as_secs_f64().round(), seconds);
+            assert_eq!((cluster.simulation.elapsed() - started_at).as_secs_f64().round(), seconds);
         }
     });
 }
@@ -72,7 +74,7 @@ fn new_connections_are_limited_by_address_and_by_user() {
 #[test]
 fn a_client_id_that_resembles_a_broker_s_is_not_exempt() {
     run_with(6406, &[], async |cluster| {
-        cluster.settle().await;
+        cluster.wait_until_ready().await;
         crate::topics::create_on(cluster, 1, "orders", &NODES).await;
         set_default(cluster, "client-id", "producer_byte_rate", Some(1000.0)).await;
         let host = cluster.host(1).address().to_string();
@@ -81,8 +83,10 @@ fn a_client_id_that_resembles_a_broker_s_is_not_exempt() {
         {
             let connection =
                 Connection::open(&cluster.client, &host, 9092, client_id).await.unwrap();
-            let response =
-                connection.ask_at(&produce_request("orders", 5000), 12, TIMEOUT).await.unwrap();
+            let response = connection
+                .send_with_version(&produce_request("orders", 5000), 12, TIMEOUT)
+                .await
+                .unwrap();
             assert_eq!(response.throttle_time_ms == 0, is_exempt, "{client_id}");
         }
     });
@@ -91,13 +95,13 @@ fn a_client_id_that_resembles_a_broker_s_is_not_exempt() {
 #[test]
 fn the_unsupported_mutation_quota_can_be_removed_but_not_set() {
     run_with(6407, &[], async |cluster| {
-        cluster.settle().await;
+        cluster.wait_until_ready().await;
         let (admin, entity) = (Admin::new(cluster.clients()), [("user".into(), None)].into());
         for (rate, is_accepted) in [(Some(1.0), false), (None, true)] {
             let changes = [("controller_mutation_rate", rate), ("producer_byte_rate", Some(9.0))];
             assert_eq!(admin.alter_quotas(&entity, &changes).await.is_ok(), is_accepted);
         }
-        pause(cluster, 1).await;
+        sleep_secs(cluster, 1).await;
         assert_eq!(
             admin.describe_quotas(&entity).await.unwrap()[&entity]["producer_byte_rate"],
             9.0

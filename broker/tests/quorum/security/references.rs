@@ -32,16 +32,17 @@ pub(crate) async fn alter(
         ..Default::default()
     }];
     let request = wire::IncrementalAlterConfigsRequest { resources, ..Default::default() };
-    connection.ask(&request, TIMEOUT).await.unwrap().responses[0].error_code
+    connection.send(&request, TIMEOUT).await.unwrap().responses[0].error_code
 }
 
 #[test]
-fn dead_letters_need_the_rights_that_brokers_use_for_them() {
+fn dead_letter_settings_need_permissions_on_the_topic_and_group() {
     let auto_create = ("errors.deadletterqueue.auto.create.topics.enable", "true");
     run_with(581, &[&SASL[..], &[auto_create]].concat(), async |cluster| {
-        cluster.settle().await;
+        cluster.wait_until_ready().await;
         let (user, admin) = (app(cluster, 1).await, cluster.connect(1).await.unwrap());
-        let set = async |who, key, value| alter(who, (GROUP, "g"), 0, key, value).await;
+        let set =
+            async |connection, key, value| alter(connection, (GROUP, "g"), 0, key, value).await;
         allow(cluster, Operation::AlterConfigs, ResourceType::Group, "g").await;
         for (code, operation, kind, name) in [
             (29, Operation::Write, ResourceType::Topic, "dlq.own"),
@@ -64,14 +65,14 @@ fn a_subject_for_validation_must_be_readable() {
     let registry =
         [("klamm.schema.registry.enable", "true"), ("klamm.schema.registry.listener", "")];
     run_with(582, &[&SASL[..], &registry].concat(), async |cluster| {
-        cluster.settle().await;
+        cluster.wait_until_ready().await;
         let user = app(cluster, 1).await;
-        let own = allow(cluster, Operation::All, ResourceType::Topic, "orders").await;
+        let base_acl = allow(cluster, Operation::All, ResourceType::Topic, "orders").await;
         let prefixed = |name: &str, permission| Acl {
             resource_name: name.into(),
             pattern_type: PatternType::Prefixed,
             permission,
-            ..own.clone()
+            ..base_acl.clone()
         };
         let acls = [
             prefixed("shop.", Permission::Allow),

@@ -5,7 +5,7 @@ use auth::ca::{self, Identity, Validity};
 use super::*;
 use crate::cluster::run_with;
 
-const ALWAYS: Validity = Validity { not_before_ms: 0, not_after_ms: 4_000_000_000_000 };
+const ALWAYS_VALID: Validity = Validity { not_before_ms: 0, not_after_ms: 4_000_000_000_000 };
 const TLS: [(&str, &str); 7] = [
     LISTENERS,
     ("listener.security.protocol.map", "PLAINTEXT:PLAINTEXT,CLIENT:SSL"),
@@ -18,18 +18,22 @@ const TLS: [(&str, &str); 7] = [
 
 /// Gives the brokers a new CA, and a certificate from it.
 fn install(cluster: &Cluster, name: &str) -> Identity {
-    let ca = ca::create(name, ALWAYS).unwrap();
-    let own =
-        ca::issue(&ca, "broker", &NODES.map(|id| cluster.host(id).address().to_string()), ALWAYS)
-            .unwrap();
-    write(cluster, "/keystore", &(own.key + &own.certificate));
+    let ca = ca::create(name, ALWAYS_VALID).unwrap();
+    let identity = ca::issue(
+        &ca,
+        "broker",
+        &NODES.map(|id| cluster.host(id).address().to_string()),
+        ALWAYS_VALID,
+    )
+    .unwrap();
+    write(cluster, "/keystore", &(identity.key + &identity.certificate));
     write(cluster, "/ca", &ca.certificate);
     write(cluster, "/revoked", "");
     ca
 }
 
-fn client(cluster: &Cluster, trusted: &Identity, own: Option<&Identity>) -> ClientSecurity {
-    let (chain, key) = own.map_or(("", ""), |it| (&it.certificate, &it.key));
+fn client(cluster: &Cluster, trusted: &Identity, identity: Option<&Identity>) -> ClientSecurity {
+    let (chain, key) = identity.map_or(("", ""), |it| (&it.certificate, &it.key));
     security(
         cluster,
         &[
@@ -42,14 +46,14 @@ fn client(cluster: &Cluster, trusted: &Identity, own: Option<&Identity>) -> Clie
 }
 
 fn issue(ca: &Identity, not_after_ms: i64) -> Identity {
-    ca::issue(ca, "App", &[], Validity { not_after_ms, ..ALWAYS }).unwrap()
+    ca::issue(ca, "App", &[], Validity { not_after_ms, ..ALWAYS_VALID }).unwrap()
 }
 
 #[test]
 fn both_sides_reject_missing_foreign_and_expired_certificates() {
     run_with(521, &[&TLS[..], &AUTHORIZER].concat(), async |cluster| {
-        let (ca, foreign) = (install(cluster, "ca"), ca::create("foreign", ALWAYS).unwrap());
-        cluster.settle().await;
+        let (ca, foreign) = (install(cluster, "ca"), ca::create("foreign", ALWAYS_VALID).unwrap());
+        cluster.wait_until_ready().await;
         let valid = client(cluster, &ca, Some(&issue(&ca, i64::MAX)));
         for (security, expected) in [
             (client(cluster, &ca, None), "requires a client certificate"),
@@ -68,8 +72,12 @@ fn both_sides_reject_missing_foreign_and_expired_certificates() {
         crate::topics::create_on(cluster, 1, "orders", &[1]).await;
         allow(cluster, Operation::All, ResourceType::Topic, "orders").await;
         let connection = connect(cluster, 1, &valid).await.unwrap();
-        connection.ask_at(&produce_request("orders", 900_000), 12, TIMEOUT).await.unwrap();
-        let read = connection.ask_at(&fetch_request("orders"), 12, TIMEOUT).await.unwrap();
+        connection
+            .send_with_version(&produce_request("orders", 900_000), 12, TIMEOUT)
+            .await
+            .unwrap();
+        let read =
+            connection.send_with_version(&fetch_request("orders"), 12, TIMEOUT).await.unwrap();
         assert!(read.responses[0].partitions[0].records.as_ref().unwrap().len() > 900_000);
     });
 }
@@ -78,7 +86,7 @@ fn both_sides_reject_missing_foreign_and_expired_certificates() {
 fn expiry_revocation_and_new_files_apply_without_a_restart() {
     run_with(522, &TLS, async |cluster| {
         let ca = install(cluster, "old");
-        cluster.settle().await;
+        cluster.wait_until_ready().await;
         let users = [cluster.client.clock.wall_ms() + 2000, i64::MAX, i64::MAX]
             .map(|until| issue(&ca, until));
         let mut open = Vec::new();
@@ -86,7 +94,7 @@ fn expiry_revocation_and_new_files_apply_without_a_restart() {
             open.push(connect(cluster, 1, &client(cluster, &ca, Some(user))).await.unwrap());
         }
         let closed = async || {
-            pause(cluster, 3).await;
+            sleep_secs(cluster, 3).await;
             open.iter().map(Connection::is_closed).collect::<Vec<_>>()
         };
         assert_eq!(closed().await, [true, false, false]);
@@ -112,7 +120,7 @@ fn expiry_revocation_and_new_files_apply_without_a_restart() {
 #[test]
 fn revoking_a_ca_rejects_the_certificates_that_it_issued() {
     run_with(524, &TLS, async |cluster| {
-        let own = install(cluster, "brokers");
+        let broker_ca = install(cluster, "brokers");
         // The intermediate CA is only in the client's chain.
         let mut params = rcgen::CertificateParams::default();
         params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
@@ -126,15 +134,15 @@ fn revoking_a_ca_rejects_the_certificates_that_it_issued() {
         let mut user = issue(&intermediate, i64::MAX);
         user.certificate += &intermediate.certificate;
         write(cluster, "/ca", &root);
-        cluster.settle().await;
-        let user = client(cluster, &own, Some(&user));
+        cluster.wait_until_ready().await;
+        let user = client(cluster, &broker_ca, Some(&user));
         for revoked in [&intermediate.certificate, &root] {
             write(cluster, "/revoked", "");
-            pause(cluster, 3).await;
+            sleep_secs(cluster, 3).await;
             let open = connect(cluster, 1, &user).await.unwrap();
             let parsed = auth::Certificate::parse_pem(revoked.as_bytes()).unwrap();
             write(cluster, "/revoked", &parsed[0].sha256);
-            pause(cluster, 3).await;
+            sleep_secs(cluster, 3).await;
             assert!(open.is_closed());
             rejection(cluster, &user).await;
         }
@@ -145,7 +153,7 @@ fn revoking_a_ca_rejects_the_certificates_that_it_issued() {
 fn acls_for_both_forms_of_a_subject_apply_on_every_broker() {
     run_with(525, &[&TLS[..6], &AUTHORIZER].concat(), async |cluster| {
         let ca = install(cluster, "ca");
-        cluster.settle().await;
+        cluster.wait_until_ready().await;
         let acl = |user: &str, pattern_type, name: &str, permission| Acl {
             resource_type: ResourceType::Topic,
             resource_name: name.into(),
@@ -162,8 +170,8 @@ fn acls_for_both_forms_of_a_subject_apply_on_every_broker() {
             acl(r"CN=a\=b", PatternType::Prefixed, "legacy.denied", Permission::Deny),
         ];
         Admin::new(cluster.clients()).create_acls(&acls).await.unwrap();
-        pause(cluster, 1).await;
-        let user = client(cluster, &ca, Some(&ca::issue(&ca, "a=b", &[], ALWAYS).unwrap()));
+        sleep_secs(cluster, 1).await;
+        let user = client(cluster, &ca, Some(&ca::issue(&ca, "a=b", &[], ALWAYS_VALID).unwrap()));
         // Two of the brokers forward the request to the controller.
         for id in NODES {
             let connection = connect(cluster, id, &user).await.unwrap();
@@ -179,15 +187,15 @@ fn acls_for_both_forms_of_a_subject_apply_on_every_broker() {
 
 #[test]
 fn brokers_move_to_tls_while_replicating() {
-    let more = [
+    let extra = [
         ("listener.security.protocol.map", "PLAINTEXT:SSL,CLIENT:PLAINTEXT"),
         ("klamm.ssl.migration.file", "/stage"),
         ("min.insync.replicas", "3"),
     ];
-    run_with(523, &[&TLS[..], &more].concat(), async |cluster| {
+    run_with(523, &[&TLS[..], &extra].concat(), async |cluster| {
         install(cluster, "ca");
         write(cluster, "/stage", "accept");
-        let controller = cluster.settle().await;
+        let controller = cluster.wait_until_ready().await;
         crate::topics::create_on(cluster, 1, "orders", &NODES).await;
         let producer = connect(cluster, 1, &ClientSecurity::default()).await.unwrap();
         for (stage, stays_open, is_accepted) in
@@ -196,9 +204,11 @@ fn brokers_move_to_tls_while_replicating() {
             let plaintext = cluster.connect(1).await.unwrap();
             write(cluster, "/stage", stage);
             for _ in 0..7 {
-                pause(cluster, 1).await;
-                let response =
-                    producer.ask_at(&produce_request("orders", 100), 12, TIMEOUT).await.unwrap();
+                sleep_secs(cluster, 1).await;
+                let response = producer
+                    .send_with_version(&produce_request("orders", 100), 12, TIMEOUT)
+                    .await
+                    .unwrap();
                 assert_eq!(response.responses[0].partition_responses[0].error_code, 0, "{stage}");
             }
             assert_eq!(

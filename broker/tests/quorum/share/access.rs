@@ -21,16 +21,16 @@ async fn tenant(cluster: &Cluster, admin: &Admin) -> Connection {
 
 async fn set_as(cluster: &Cluster, user: &Connection, (key, value): (&str, &str)) {
     assert_eq!(references::alter(user, (32, GROUP), 0, key, value).await, 0);
-    pause(cluster, 1).await;
+    sleep_secs(cluster, 1).await;
 }
 
 /// Rejects one new record as an administrator.
-async fn fail(cluster: &Cluster, letter: &str) {
-    produce(cluster, letter).await;
+async fn reject_record(cluster: &Cluster, value: &str) {
+    produce(cluster, value).await;
     let mut worker = Worker::new(cluster);
     assert_eq!(worker.drain(Ack::Reject).await.len(), 1);
     worker.member.close().await.unwrap();
-    pause(cluster, 3).await;
+    sleep_secs(cluster, 3).await;
 }
 
 /// The value of each dead letter, with `-` for one without a copy.
@@ -40,7 +40,7 @@ async fn copies(cluster: &Cluster) -> String {
 }
 
 #[test]
-fn each_write_needs_the_current_rights_of_the_user_who_named_the_topic() {
+fn each_write_needs_current_permissions_of_the_user_who_set_the_topic() {
     with_queue(6401, &SASL, async |cluster, admin| {
         let user = tenant(cluster, admin).await;
         allow(cluster, Operation::AlterConfigs, ResourceType::Group, GROUP).await;
@@ -48,46 +48,46 @@ fn each_write_needs_the_current_rights_of_the_user_who_named_the_topic() {
         set_as(cluster, &user, COPY[0]).await;
         configure(cluster, &COPY[1..]).await;
         restart_all(cluster).await;
-        fail(cluster, "a").await;
+        reject_record(cluster, "a").await;
         assert_eq!(copies(cluster).await, "", "the headers would name the source");
         assert!(metric(cluster, "klamm_share_dead_letter_failing").await > 0.0);
 
         allow(cluster, Operation::Describe, ResourceType::Topic, TOPIC).await;
-        pause(cluster, 3).await;
+        sleep_secs(cluster, 3).await;
         assert_eq!(copies(cluster).await, "-");
         assert_eq!(metric(cluster, "klamm_share_dead_letter_copies_withheld").await, 1.0);
 
         allow(cluster, Operation::Read, ResourceType::Topic, TOPIC).await;
-        fail(cluster, "b").await;
+        reject_record(cluster, "b").await;
         assert_eq!(copies(cluster).await, "-b");
     });
 }
 
 #[test]
-fn copies_need_the_rights_of_the_user_who_enabled_them_until_a_super_user_takes_over() {
+fn copies_are_authorized_as_the_user_who_last_enabled_them() {
     with_queue(6402, &SASL, async |cluster, admin| {
         let user = tenant(cluster, admin).await;
         allow(cluster, Operation::AlterConfigs, ResourceType::Group, GROUP).await;
         configure(cluster, &COPY[..1]).await;
         set_as(cluster, &user, COPY[1]).await;
-        fail(cluster, "a").await;
+        reject_record(cluster, "a").await;
         configure(cluster, &COPY).await;
-        fail(cluster, "b").await;
+        reject_record(cluster, "b").await;
         assert_eq!(copies(cluster).await, "-b");
     });
 }
 
 #[test]
-fn settings_without_an_author_keep_their_copies_unless_a_reader_can_alter_the_group() {
+fn settings_without_an_author_copy_records_unless_a_reader_can_alter_the_group() {
     with_queue(6403, &SASL, async |cluster, admin| {
         tenant(cluster, admin).await;
         configure(cluster, &COPY).await;
         allow(cluster, Operation::Read, ResourceType::Topic, DLQ).await;
-        fail(cluster, "a").await;
+        reject_record(cluster, "a").await;
         allow(cluster, Operation::AlterConfigs, ResourceType::Group, GROUP).await;
-        fail(cluster, "b").await;
+        reject_record(cluster, "b").await;
         allow(cluster, Operation::Read, ResourceType::Topic, TOPIC).await;
-        fail(cluster, "c").await;
+        reject_record(cluster, "c").await;
         assert_eq!(copies(cluster).await, "a-c");
     });
 }

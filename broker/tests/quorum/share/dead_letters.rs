@@ -32,7 +32,7 @@ fn failed_writes_are_retried_after_a_restart_without_any_member() {
         // One of the leaders is the coordinator, and two are not.
         for id in NODES {
             crate::topics::reassign(cluster, 1, TOPIC, &[id]).await;
-            pause(cluster, 30).await;
+            sleep_secs(cluster, 30).await;
             assert_eq!(metric(cluster, "klamm_share_dead_letter_pending").await, 2.0);
             assert!(metric(cluster, "klamm_share_dead_letter_failing").await > 5.0);
         }
@@ -44,7 +44,7 @@ fn failed_writes_are_retried_after_a_restart_without_any_member() {
             &[("errors.deadletterqueue.group.enable", "true")],
         )
         .await;
-        pause(cluster, 3).await;
+        sleep_secs(cluster, 3).await;
         let text = |record: ConsumedRecord| {
             let headers = record.headers.into_iter().filter(|(name, _)| {
                 name != "__dlq.errors.topic.id" && name != "__dlq.errors.leader.epoch"
@@ -76,7 +76,7 @@ fn the_topic_can_be_created_automatically_and_a_deleted_record_leaves_its_header
             worker.poll().await;
             admin.delete_records(&[(partition(), 1)].into()).await.unwrap();
             assert_eq!(worker.ack(0..=1, Ack::Reject).await, None);
-            pause(cluster, 3).await;
+            sleep_secs(cluster, 3).await;
             assert!(
                 dead_letters(cluster)
                     .await
@@ -97,7 +97,7 @@ fn a_copy_that_compression_makes_too_large_is_omitted() {
         alter(cluster, ConfigResource::Topic(DLQ.into()), &settings).await;
         configure(cluster, &COPY).await;
         let mut noise = vec![0; 1_048_100];
-        cluster.client.dice.fill("noise", &mut noise);
+        cluster.client.rng.fill("noise", &mut noise);
         let record =
             ProducerRecord { topic: TOPIC.into(), value: Some(noise.into()), ..Default::default() };
         let producer = Producer::new(cluster.clients(), Default::default());
@@ -115,13 +115,15 @@ fn the_offsets_of_a_redrive_outlast_the_retention() {
     let settings =
         [("offsets.retention.minutes", "1"), ("offsets.retention.check.interval.ms", "1000")];
     with_queue(6315, &settings, async |cluster, admin| {
-        let offsets =
-            [(partition(), client::admin::Committed { leader_epoch: -1, ..Default::default() })]
-                .into();
+        let offsets = [(
+            partition(),
+            client::admin::CommittedOffset { leader_epoch: -1, ..Default::default() },
+        )]
+        .into();
         admin.commit_offsets("usual", &offsets).await.unwrap();
-        admin.commit_lasting_offsets("redrive", &offsets).await.unwrap();
+        admin.commit_non_expiring_offsets("redrive", &offsets).await.unwrap();
         restart_all(cluster).await;
-        pause(cluster, 70).await;
+        sleep_secs(cluster, 70).await;
         assert_eq!(admin.fetch_offsets("usual").await.unwrap().len(), 0);
         assert_eq!(admin.fetch_offsets("redrive").await.unwrap().len(), 1);
     });
@@ -141,7 +143,7 @@ fn a_reset_does_not_repeat_pending_dead_letters() {
         create(admin, DLQ).await;
         let opt_in = [("errors.deadletterqueue.group.enable", "true")];
         alter(cluster, ConfigResource::Topic(DLQ.into()), &opt_in).await;
-        pause(cluster, 40).await;
+        sleep_secs(cluster, 40).await;
         assert_eq!(dead_letters(cluster).await.len(), 2);
     });
 }

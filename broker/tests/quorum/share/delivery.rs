@@ -1,6 +1,6 @@
 //! Locks, sessions, resets and limits.
 
-use client::admin::{GroupReset, LevelChange};
+use client::admin::{GroupReset, UpgradeType};
 use wire::ShareFetchRequest;
 
 use super::*;
@@ -11,11 +11,11 @@ fn locks_are_renewed_expire_and_end_with_the_connection() {
         produce(cluster, "abcd").await;
         let (mut first, mut second) = (Worker::new(cluster), Worker::new(cluster));
         assert_eq!(first.poll().await, [(0, 3, 1)]);
-        pause(cluster, 20).await;
+        sleep_secs(cluster, 20).await;
         assert_eq!(second.poll().await, []);
         assert_eq!(first.ack(0..=0, Ack::Renew).await, None);
         assert_eq!(first.ack(1..=1, Ack::Accept).await, None);
-        pause(cluster, 7).await;
+        sleep_secs(cluster, 7).await;
         assert_eq!(second.poll().await, [(2, 3, 2)]);
         assert_eq!(first.ack(2..=2, Ack::Accept).await, Some(ErrorCode::InvalidRecordState));
         configure(cluster, &[("share.renew.acknowledge.enable", "false")]).await;
@@ -30,7 +30,7 @@ fn locks_are_renewed_expire_and_end_with_the_connection() {
         assert_eq!(Worker::new(cluster).drain(Ack::Release).await.len(), 9);
         assert_eq!(position(admin).await, (4, 0));
         assert_eq!(metric(cluster, "klamm_share_discarded").await, 3.0);
-        pause(cluster, 70).await;
+        sleep_secs(cluster, 70).await;
         assert_eq!(admin.describe_share_group(GROUP).await.unwrap().unwrap().state, "Empty");
         assert_eq!(metric(cluster, "klamm_share_sessions").await, 0.0);
     });
@@ -40,29 +40,36 @@ fn locks_are_renewed_expire_and_end_with_the_connection() {
 fn resets_reach_the_leader_and_run_once() {
     with_queue(5402, &[], async |cluster, admin| {
         produce(cluster, "abcd").await;
-        let (mut worker, to) = (Worker::new(cluster), |offset| [(partition(), offset)].into());
+        let (mut worker, offsets_at) =
+            (Worker::new(cluster), |offset| [(partition(), offset)].into());
         assert_eq!(worker.drain(Ack::Accept).await.len(), 4);
-        for refused in
-            [admin.alter_share_offsets(GROUP, &to(0)).await, admin.delete_group(GROUP).await]
-        {
-            assert_eq!(refused.unwrap_err().code(), Some(ErrorCode::NonEmptyGroup));
+        for result in [
+            admin.alter_share_offsets(GROUP, &offsets_at(0)).await,
+            admin.delete_group(GROUP).await,
+        ] {
+            assert_eq!(result.unwrap_err().code(), Some(ErrorCode::NonEmptyGroup));
         }
-        let reset = GroupReset { group: GROUP.into(), token: "t".into(), fence: true, to: to(1) };
+        let reset = GroupReset {
+            group: GROUP.into(),
+            token: "t".into(),
+            fence: true,
+            offsets: offsets_at(1),
+        };
         for (is_repeat, records) in [(false, 3), (true, 0)] {
             assert_eq!(admin.reset_group_offsets(&reset).await.unwrap().already_done, is_repeat);
-            pause(cluster, 5).await;
+            sleep_secs(cluster, 5).await;
             assert_eq!(worker.drain(Ack::Accept).await.len(), records);
             restart_all(cluster).await;
         }
         // An offset beyond the end must not make the group skip future records.
         for (offset, records) in [(2, 2), (0, 4), (99, 0)] {
             worker.member.close().await.unwrap();
-            admin.alter_share_offsets(GROUP, &to(offset)).await.unwrap();
+            admin.alter_share_offsets(GROUP, &offsets_at(offset)).await.unwrap();
             worker = Worker::new(cluster);
             assert_eq!(worker.drain(Ack::Accept).await.len(), records);
         }
         assert_eq!(position(admin).await, (4, 0));
-        pause(cluster, 20).await;
+        sleep_secs(cluster, 20).await;
         produce(cluster, "e").await;
         for (start, records) in [("by_duration:PT10S", 1), ("earliest", 5), ("latest", 0)] {
             worker.member.close().await.unwrap();
@@ -98,8 +105,10 @@ fn session_and_group_errors_have_kafkas_codes() {
                     share_session_epoch,
                     ..Default::default()
                 };
-                let response =
-                    connection.ask_at(&request, 1, Duration::from_secs(1)).await.unwrap();
+                let response = connection
+                    .send_with_version(&request, 1, Duration::from_secs(1))
+                    .await
+                    .unwrap();
                 assert_eq!(response.error_code, expected.number(), "{request:?}");
             }
             let offsets = [(partition(), Default::default())].into();
@@ -110,10 +119,10 @@ fn session_and_group_errors_have_kafkas_codes() {
             assert_eq!(join().await, None);
             assert!(admin.commit_offsets(GROUP, &offsets).await.is_err());
             admin
-                .update_feature("share.version", 0, LevelChange::UnsafeDowngrade, false)
+                .update_feature("share.version", 0, UpgradeType::UnsafeDowngrade, false)
                 .await
                 .unwrap();
-            pause(cluster, 1).await;
+            sleep_secs(cluster, 1).await;
             assert_eq!(join().await, Some(ErrorCode::UnsupportedVersion));
         },
     );
@@ -130,9 +139,9 @@ fn the_consumer_quota_slows_a_worker() {
             .await
             .unwrap();
         bucket::produce(cluster, 0..10).await;
-        let began = cluster.simulation.elapsed();
+        let started_at = cluster.simulation.elapsed();
         assert_eq!(Worker::new(cluster).drain(Ack::Accept).await.len(), 10);
-        assert!((cluster.simulation.elapsed() - began).as_secs() >= 9);
+        assert!((cluster.simulation.elapsed() - started_at).as_secs() >= 9);
     });
 }
 
@@ -152,7 +161,7 @@ fn workers_that_disconnect_while_they_wait_use_up_no_attempt() {
         drop(workers);
         cluster.simulation.sleep(Duration::from_millis(50)).await;
         produce(cluster, "a").await;
-        pause(cluster, 3).await;
+        sleep_secs(cluster, 3).await;
         assert_eq!(survivor.poll().await, [(0, 0, 1)]);
     });
 }
@@ -164,7 +173,7 @@ fn locks_outlast_the_stop_of_a_follower() {
         let (mut first, mut second) = (Worker::new(cluster), Worker::new(cluster));
         assert_eq!(first.poll().await, [(0, 1, 1)]);
         cluster.stop(bucket::leader(admin).await.unwrap() % 3 + 1);
-        pause(cluster, 5).await;
+        sleep_secs(cluster, 5).await;
         assert_eq!(second.poll().await, []);
         assert_eq!(first.ack(0..=1, Ack::Accept).await, None);
     });
@@ -173,14 +182,14 @@ fn locks_outlast_the_stop_of_a_follower() {
 #[test]
 fn a_leader_with_stale_metadata_does_not_choose_the_start_offset() {
     run_with(6313, &SETTINGS, async |cluster| {
-        let controller = cluster.settle().await;
+        let controller = cluster.wait_until_ready().await;
         let (admin, leader) = (Admin::new(cluster.clients()), controller % 3 + 1);
         crate::topics::create_on(cluster, controller, TOPIC, &[leader]).await;
         produce(cluster, "ab").await;
         let mut worker = Worker::new(cluster);
         worker.client.retry(async || worker.member.heartbeat().await).await.unwrap();
         crate::topics::reassign(cluster, controller, "__consumer_offsets", &[leader]).await;
-        pause(cluster, 5).await;
+        sleep_secs(cluster, 5).await;
         worker.client.retry(async || worker.member.heartbeat().await).await.unwrap();
         let only_controller = client::ClusterOptions {
             bootstrap: vec![format!(
@@ -190,10 +199,11 @@ fn a_leader_with_stale_metadata_does_not_choose_the_start_offset() {
             )],
             ..Default::default()
         };
-        let settings = Admin::new(client::Cluster::new(cluster.client.clone(), only_controller));
+        let controller_admin =
+            Admin::new(client::Cluster::new(cluster.client.clone(), only_controller));
         let earliest = [("share.auto.offset.reset".into(), Some("earliest".into()))].into();
-        cluster.simulation.cut(cluster.host(controller), cluster.host(leader));
-        settings
+        cluster.simulation.block_link(cluster.host(controller), cluster.host(leader));
+        controller_admin
             .alter_configs(&ConfigResource::Group(GROUP.into()), &earliest, false)
             .await
             .unwrap();
@@ -202,7 +212,7 @@ fn a_leader_with_stale_metadata_does_not_choose_the_start_offset() {
             cluster.simulation.heal_all();
         };
         tokio::join!(biased; worker.poll(), heal);
-        pause(cluster, 5).await;
+        sleep_secs(cluster, 5).await;
         assert_eq!(position(&admin).await, (0, 2));
     });
 }

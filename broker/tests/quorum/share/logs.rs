@@ -14,14 +14,14 @@ fn compacted_and_deleted_records_are_skipped() {
             ("min.cleanable.dirty.ratio", "0"),
         ];
         bucket::alter(admin, &settings).await;
-        for letters in ["xyaza", "aa", "a", "b"] {
-            produce(cluster, letters).await;
-            pause(cluster, 20).await;
+        for values in ["xyaza", "aa", "a", "b"] {
+            produce(cluster, values).await;
+            sleep_secs(cluster, 20).await;
         }
         admin.alter_share_offsets(GROUP, &[(partition(), 0)].into()).await.unwrap();
         admin.delete_records(&[(partition(), 1)].into()).await.unwrap();
         assert_eq!(Worker::new(cluster).poll().await, [(1, 1, 1), (3, 3, 1), (7, 8, 1)]);
-        pause(cluster, 1).await;
+        sleep_secs(cluster, 1).await;
         assert_eq!(position(admin).await, (1, 4));
     });
 }
@@ -37,9 +37,9 @@ async fn begin(cluster: &Cluster) -> TransactionalProducer {
 
 #[test]
 fn isolation_applies_to_local_and_tiered_records() {
-    let more = [("transaction.state.log.num.partitions", "1"), ("klamm.tail.cache.bytes", "0")];
-    with_queue(5412, &[&bucket::SETTINGS[..], &more].concat(), async |cluster, admin| {
-        bucket::alter(admin, &bucket::SMALL).await;
+    let extra = [("transaction.state.log.num.partitions", "1"), ("klamm.tail.cache.bytes", "0")];
+    with_queue(5412, &[&bucket::SETTINGS[..], &extra].concat(), async |cluster, admin| {
+        bucket::alter(admin, &bucket::MINIMAL_LOCAL_RETENTION).await;
         configure(cluster, &[("share.isolation.level", "read_committed")]).await;
         begin(cluster).await.abort().await.unwrap();
         let (mut open, mut worker) = (begin(cluster).await, Worker::new(cluster));
@@ -49,7 +49,7 @@ fn isolation_applies_to_local_and_tiered_records() {
         assert_eq!(position(admin).await, (4, 0));
 
         bucket::produce(cluster, 4..150).await;
-        bucket::only_active_left(cluster, &NODES).await;
+        bucket::wait_for_local_deletion(cluster, &NODES).await;
         for (level, first) in [("read_committed", &[2][..]), ("read_uncommitted", &[0, 2])] {
             worker.member.close().await.unwrap();
             admin.delete_group(GROUP).await.unwrap();

@@ -26,11 +26,11 @@ const SETTINGS: [(&str, &str); 4] = [
 /// Runs a test with a topic of one partition, which the group reads from its start.
 fn with_queue(
     seed: u64,
-    more: &[(&'static str, &'static str)],
+    extra_settings: &[(&'static str, &'static str)],
     test: impl AsyncFnOnce(&Cluster, &Admin),
 ) {
-    run_with(seed, &[&SETTINGS, more].concat(), async |cluster| {
-        cluster.settle().await;
+    run_with(seed, &[&SETTINGS, extra_settings].concat(), async |cluster| {
+        cluster.wait_until_ready().await;
         let admin = Admin::new(cluster.clients());
         create(&admin, TOPIC).await;
         configure(cluster, &[("share.auto.offset.reset", "earliest")]).await;
@@ -58,10 +58,10 @@ async fn alter(cluster: &Cluster, resource: ConfigResource, settings: &[(&str, &
         .alter_configs(&resource, &changes, false)
         .await
         .expect("they are valid");
-    pause(cluster, 1).await;
+    sleep_secs(cluster, 1).await;
 }
 
-async fn pause(cluster: &Cluster, seconds: u64) {
+async fn sleep_secs(cluster: &Cluster, seconds: u64) {
     cluster.simulation.sleep(Duration::from_secs(seconds)).await;
 }
 
@@ -95,8 +95,8 @@ async fn metric(cluster: &Cluster, name: &str) -> f64 {
 async fn restart_all(cluster: &Cluster) {
     NODES.into_iter().for_each(|id| cluster.kill(id));
     NODES.into_iter().for_each(|id| cluster.start(id));
-    cluster.settle().await;
-    pause(cluster, 5).await;
+    cluster.wait_until_ready().await;
+    sleep_secs(cluster, 5).await;
 }
 
 struct Worker {
@@ -136,14 +136,15 @@ impl Worker {
 
     /// Acknowledges everything that arrives.
     async fn drain(&mut self, kind: Ack) -> Vec<ConsumedRecord> {
-        let mut all = Vec::new();
+        let mut received = Vec::new();
         while let ranges @ [_, ..] = &self.poll().await[..] {
             let records = self.member.records(self.delivery.as_ref().expect("it has polled"));
-            all.extend(records.expect("they are intact").into_iter().map(|(record, _)| record));
+            received
+                .extend(records.expect("they are intact").into_iter().map(|(record, _)| record));
             for &(first, last, _) in ranges {
                 assert_eq!(self.ack(first..=last, kind).await, None);
             }
         }
-        all
+        received
     }
 }

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use client::admin::{ConfigResource, NewTopic, OffsetAt};
+use client::admin::{ConfigResource, NewTopic, OffsetSpec};
 use client::{
     Acks, Admin, ConsumedRecord, Consumer, ConsumerOptions, Isolation, Producer, ProducerOptions,
     ProducerRecord, TopicPartition,
@@ -28,24 +28,31 @@ pub(crate) const BUCKET: (&str, &str) = ("klamm.tier.bucket", "s3://tier");
 pub(crate) const SETTINGS: [(&str, &str); 3] =
     [BUCKET, ("log.retention.check.interval.ms", "5000"), ("klamm.tier.grace.ms", "60000")];
 /// As much stays on disk as has to.
-pub(crate) const SMALL: [(&str, &str); 4] = [
+pub(crate) const MINIMAL_LOCAL_RETENTION: [(&str, &str); 4] = [
     ("remote.storage.enable", "true"),
     ("segment.bytes", "1048576"),
     ("local.retention.bytes", "1"),
     ("file.delete.delay.ms", "0"),
 ];
 /// Bytes of a record's value: a segment has a few dozens.
-pub(crate) const VALUE: usize = 16 << 10;
+pub(crate) const VALUE_BYTES: usize = 16 << 10;
 /// An object that nothing names is gone after this time.
-pub(crate) const SWEPT: Duration = Duration::from_secs(180);
+pub(crate) const CLEANUP_TIME: Duration = Duration::from_secs(180);
 
 pub(crate) fn partition() -> TopicPartition {
     TopicPartition::new(TOPIC, 0)
 }
 
-pub(crate) async fn create(cluster: &Cluster, replicas: i16, more: &[(&str, &str)]) -> Admin {
+pub(crate) async fn create(
+    cluster: &Cluster,
+    replicas: i16,
+    extra_settings: &[(&str, &str)],
+) -> Admin {
     let admin = Admin::new(cluster.clients());
-    let configs = SMALL.iter().chain(more).map(|(key, value)| (key.to_string(), value.to_string()));
+    let configs = MINIMAL_LOCAL_RETENTION
+        .iter()
+        .chain(extra_settings)
+        .map(|(key, value)| (key.to_string(), value.to_string()));
     let topic = NewTopic {
         name: TOPIC.to_owned(),
         partitions: Some(1),
@@ -57,10 +64,10 @@ pub(crate) async fn create(cluster: &Cluster, replicas: i16, more: &[(&str, &str
 }
 
 /// The same with its one replica on this broker.
-pub(crate) async fn create_at(cluster: &Cluster, through: i32, on: i32) -> Admin {
-    create_on(cluster, through, TOPIC, &[on]).await;
+pub(crate) async fn create_at(cluster: &Cluster, via: i32, broker: i32) -> Admin {
+    create_on(cluster, via, TOPIC, &[broker]).await;
     let admin = Admin::new(cluster.clients());
-    alter(&admin, &SMALL).await;
+    alter(&admin, &MINIMAL_LOCAL_RETENTION).await;
     admin
 }
 
@@ -73,8 +80,8 @@ pub(crate) async fn alter(admin: &Admin, settings: &[(&str, &str)]) {
 
 /// What the record with this number holds: another one has something else everywhere.
 pub(crate) fn value(number: usize) -> Bytes {
-    let word = u32::try_from(number).expect("there are few").to_be_bytes();
-    word.repeat(VALUE / word.len()).into()
+    let pattern = u32::try_from(number).expect("there are few").to_be_bytes();
+    pattern.repeat(VALUE_BYTES / pattern.len()).into()
 }
 
 /// Sends the records with these numbers, and waits until they are acknowledged.
@@ -83,7 +90,7 @@ pub(crate) async fn produce(cluster: &Cluster, numbers: Range<usize>) {
 }
 
 pub(crate) async fn produce_with(cluster: &Cluster, acks: Acks, numbers: Range<usize>) {
-    let (idempotent, batch_bytes) = (acks == Acks::All, 4 * VALUE);
+    let (idempotent, batch_bytes) = (acks == Acks::All, 4 * VALUE_BYTES);
     let options = ProducerOptions { acks, idempotent, batch_bytes, ..Default::default() };
     let producer = Producer::new(cluster.clients(), options);
     let mut deliveries = Vec::new();
@@ -97,30 +104,31 @@ pub(crate) async fn produce_with(cluster: &Cluster, acks: Acks, numbers: Range<u
     }
 }
 
-pub(crate) async fn bound(admin: &Admin, at: OffsetAt) -> i64 {
-    let of = [partition()].into();
-    let found = admin.list_offsets(at, &of, Isolation::Uncommitted).await.expect("it is led");
-    found.get(&partition()).expect("there is one").offset
+pub(crate) async fn list_offset(admin: &Admin, spec: OffsetSpec) -> i64 {
+    let partitions = [partition()].into();
+    let offsets =
+        admin.list_offsets(spec, &partitions, Isolation::Uncommitted).await.expect("it is led");
+    offsets.get(&partition()).expect("there is one").offset
 }
 
 /// All records from `from` on.
 pub(crate) async fn read(cluster: &Cluster, from: i64) -> Vec<ConsumedRecord> {
     let admin = Admin::new(cluster.clients());
-    let end = bound(&admin, OffsetAt::Latest).await;
+    let end = list_offset(&admin, OffsetSpec::Latest).await;
     let mut consumer = Consumer::new(cluster.clients(), ConsumerOptions::default());
     consumer.assign(BTreeMap::from([(partition(), from)]));
-    let mut all = Vec::new();
-    let began = cluster.simulation.elapsed();
+    let mut records = Vec::new();
+    let started_at = cluster.simulation.elapsed();
     while consumer.positions()[&partition()] < end {
-        all.extend(consumer.poll().await.expect("it is read"));
-        let took = cluster.simulation.elapsed().saturating_sub(began);
-        assert!(took < Duration::from_secs(300), "stuck at {:?}", consumer.positions());
+        records.extend(consumer.poll().await.expect("it is read"));
+        let elapsed = cluster.simulation.elapsed().saturating_sub(started_at);
+        assert!(elapsed < Duration::from_secs(300), "stuck at {:?}", consumer.positions());
     }
-    all
+    records
 }
 
 /// The log has the records with these numbers, byte for byte, each at the offset of its number.
-pub(crate) async fn has_all(cluster: &Cluster, from: usize, to: usize) {
+pub(crate) async fn assert_records(cluster: &Cluster, from: usize, to: usize) {
     let records = read(cluster, i64::try_from(from).expect("there are few")).await;
     assert_eq!(records.len(), to - from, "from {from}");
     for (number, record) in (from..to).zip(records) {
@@ -130,10 +138,10 @@ pub(crate) async fn has_all(cluster: &Cluster, from: usize, to: usize) {
 }
 
 /// Where the segments on a broker's disk begin.
-pub(crate) fn segments(cluster: &Cluster, id: i32) -> Vec<i64> {
-    let folder = Path::new("/data").join(format!("{TOPIC}-0"));
+pub(crate) fn local_segments(cluster: &Cluster, id: i32) -> Vec<i64> {
+    let dir = Path::new("/data").join(format!("{TOPIC}-0"));
     let files = cluster.simulation.disk(cluster.host(id)).files();
-    let files = files.into_iter().filter(|(path, _)| path.parent() == Some(&*folder));
+    let files = files.into_iter().filter(|(path, _)| path.parent() == Some(&*dir));
     let names =
         files.filter_map(|(path, _)| Some(path.file_name()?.to_string_lossy().into_owned()));
     let bases = names.filter_map(|name| name.strip_suffix(".log")?.parse().ok());
@@ -141,10 +149,11 @@ pub(crate) fn segments(cluster: &Cluster, id: i32) -> Vec<i64> {
 }
 
 /// Waits until all but the active segment have left the disks of these brokers.
-pub(crate) async fn only_active_left(cluster: &Cluster, on: &[i32]) {
-    let is_so =
-        |it: &Cluster| on.iter().all(|id| matches!(segments(it, *id)[..], [base] if base > 0));
-    cluster.within(Duration::from_secs(300), "old segments are let go of", is_so).await;
+pub(crate) async fn wait_for_local_deletion(cluster: &Cluster, brokers: &[i32]) {
+    let is_done = |it: &Cluster| {
+        brokers.iter().all(|id| matches!(local_segments(it, *id)[..], [base] if base > 0))
+    };
+    cluster.wait_until(Duration::from_secs(300), "old segments are let go of", is_done).await;
 }
 
 /// The bucket, as a client has it.
@@ -166,17 +175,17 @@ pub(crate) async fn objects(cluster: &Cluster, kind: ObjectKind) -> Vec<ObjectNa
 }
 
 /// Leaves a segment beside the others that nothing names, as a broker does that dies before its manifest is there.
-pub(crate) async fn leave_orphan(cluster: &Cluster, made_ms: i64) -> String {
+pub(crate) async fn put_orphan(cluster: &Cluster, created_ms: i64) -> String {
     let segment = keys(cluster).await.into_iter().find(|key| key.ends_with(".segment"));
     let segment = segment.expect("there is one");
     let (head, _) = segment.rsplit_once('-').expect("it has an id");
-    let orphan = format!("{head}-{:032x}.segment", ObjectId::new(made_ms, [1; 10]).0);
+    let orphan = format!("{head}-{:032x}.segment", ObjectId::new(created_ms, [1; 10]).0);
     bucket(cluster).put(&orphan, Bytes::new(), Condition::None).await.expect("it is written");
     orphan
 }
 
 /// Nothing is in the bucket twice, or for nobody.
-pub(crate) async fn nothing_leaked(cluster: &Cluster) {
+pub(crate) async fn assert_no_orphans(cluster: &Cluster) {
     let segments = objects(cluster, ObjectKind::Segment).await;
     let bases: BTreeSet<i64> = segments.iter().map(|name| name.base).collect();
     assert_eq!(bases.len(), segments.len(), "{segments:?}");
@@ -203,13 +212,13 @@ pub(crate) async fn elect_unclean(cluster: &Cluster, admin: &Admin, id: i32) {
 
 /// What a store does not do as others do, as long as it is set.
 #[derive(Default)]
-pub(crate) struct Flaws {
+pub(crate) struct StoreFaults {
     /// It lets go of nothing: its owner does not grant that.
-    pub(crate) keeps_all: AtomicBool,
+    pub(crate) rejects_deletes: AtomicBool,
     /// It passes over the conditions of writes.
-    pub(crate) has_no_conditions: AtomicBool,
+    pub(crate) ignores_conditions: AtomicBool,
     /// It takes no manifests.
-    pub(crate) refuses_manifests: AtomicBool,
+    pub(crate) rejects_manifests: AtomicBool,
     /// It has room for small objects alone.
     pub(crate) is_full: AtomicBool,
     /// Listings of a partition are empty, as on SeaweedFS behind many delete markers.
@@ -221,35 +230,35 @@ pub(crate) struct Flaws {
 }
 
 /// A bucket in a store with these flaws.
-pub(crate) struct Flawed {
+pub(crate) struct FaultyBucket {
     pub(crate) inner: Arc<dyn Bucket>,
-    pub(crate) flaws: Arc<Flaws>,
+    pub(crate) faults: Arc<StoreFaults>,
 }
 
-impl Bucket for Flawed {
+impl Bucket for FaultyBucket {
     fn put(
         &self,
         key: &str,
         bytes: Bytes,
         condition: Condition,
     ) -> LocalFuture<Result<String, BucketError>> {
-        let is_rejected = self.flaws.rejects_tags.load(Ordering::Relaxed)
+        let is_rejected = self.faults.rejects_tags.load(Ordering::Relaxed)
             && matches!(condition, Condition::Tag(_));
         if is_rejected
-            || self.flaws.refuses_manifests.load(Ordering::Relaxed) && key.ends_with(".manifest")
+            || self.faults.rejects_manifests.load(Ordering::Relaxed) && key.ends_with(".manifest")
         {
             let key = key.to_owned();
             return Box::pin(async { Err(BucketError::Conflict(key)) });
         }
-        let is_kept = !self.flaws.has_no_conditions.load(Ordering::Relaxed);
-        self.inner.put(key, bytes, if is_kept { condition } else { Condition::None })
+        let honors_conditions = !self.faults.ignores_conditions.load(Ordering::Relaxed);
+        self.inner.put(key, bytes, if honors_conditions { condition } else { Condition::None })
     }
 
     fn upload(&self, key: &str) -> Box<dyn Upload> {
-        let is_lost = self.flaws.loses_uploads.load(Ordering::Relaxed);
+        let is_lost = self.faults.loses_uploads.load(Ordering::Relaxed);
         let inner = self.inner.upload(if is_lost { "elsewhere" } else { key });
-        match self.flaws.is_full.load(Ordering::Relaxed) {
-            true => Box::new(TooLarge { inner }),
+        match self.faults.is_full.load(Ordering::Relaxed) {
+            true => Box::new(FailingUpload { inner }),
             false => inner,
         }
     }
@@ -263,7 +272,7 @@ impl Bucket for Flawed {
     }
 
     fn delete(&self, key: &str) -> LocalFuture<Result<(), BucketError>> {
-        if self.flaws.keeps_all.load(Ordering::Relaxed) {
+        if self.faults.rejects_deletes.load(Ordering::Relaxed) {
             return Box::pin(async {
                 Err(BucketError::Refused("nothing may be deleted".to_owned()))
             });
@@ -278,7 +287,7 @@ impl Bucket for Flawed {
         limit: usize,
     ) -> LocalFuture<Result<Vec<String>, BucketError>> {
         let is_hidden =
-            self.flaws.hides_partitions.load(Ordering::Relaxed) && prefix.matches('/').count() > 1;
+            self.faults.hides_partitions.load(Ordering::Relaxed) && prefix.matches('/').count() > 1;
         self.inner.list(if is_hidden { "nothing" } else { prefix }, after, limit)
     }
 
@@ -292,13 +301,13 @@ impl Bucket for Flawed {
 }
 
 /// An object that has no room: the store finds out at its end.
-struct TooLarge {
+struct FailingUpload {
     inner: Box<dyn Upload>,
 }
 
-impl Upload for TooLarge {
-    fn add(&mut self, part: Bytes) -> LocalFuture<Result<(), BucketError>> {
-        self.inner.add(part)
+impl Upload for FailingUpload {
+    fn add_part(&mut self, part: Bytes) -> LocalFuture<Result<(), BucketError>> {
+        self.inner.add_part(part)
     }
 
     fn finish(&mut self, _: Bytes) -> LocalFuture<Result<(), BucketError>> {

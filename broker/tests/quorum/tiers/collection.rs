@@ -7,8 +7,8 @@ use client::{Producer, ProducerOptions, ProducerRecord};
 use world::simulated::BucketFaults;
 
 use super::bucket::{
-    SETTINGS, SWEPT, TOPIC, alter, create, create_at, keys, leave_orphan, only_active_left,
-    partition, produce, read, segments, value,
+    CLEANUP_TIME, SETTINGS, TOPIC, alter, create, create_at, keys, local_segments, partition,
+    produce, put_orphan, read, value, wait_for_local_deletion,
 };
 use crate::cluster::{Cluster, NODES, run_with};
 
@@ -17,86 +17,86 @@ fn now_ms(cluster: &Cluster) -> i64 {
 }
 
 #[test]
-fn what_nothing_names_is_removed_when_somebody_asks_for_it() {
+fn orphans_are_deleted_on_request() {
     run_with(351, &SETTINGS, async |cluster| {
-        cluster.settle().await;
+        cluster.wait_until_ready().await;
         let admin = create(cluster, 3, &[]).await;
         produce(cluster, 0..200).await;
-        only_active_left(cluster, &NODES).await;
-        cluster.simulation.sleep(SWEPT).await;
-        let known = keys(cluster).await;
-        leave_orphan(cluster, 0).await;
-        assert_eq!(admin.sweep_partition(&partition()).await.expect("it is led"), 1);
-        assert_eq!(admin.sweep_deleted_topics().await.expect("somebody decides"), 0);
-        assert_eq!(keys(cluster).await, known);
+        wait_for_local_deletion(cluster, &NODES).await;
+        cluster.simulation.sleep(CLEANUP_TIME).await;
+        let expected_keys = keys(cluster).await;
+        put_orphan(cluster, 0).await;
+        assert_eq!(admin.delete_orphans(&partition()).await.expect("it is led"), 1);
+        assert_eq!(admin.purge_deleted_topics().await.expect("somebody decides"), 0);
+        assert_eq!(keys(cluster).await, expected_keys);
     });
 }
 
 /// Seed 2557 of the storm, where a sync failed. Else the segment takes room until the next start.
 #[test]
-fn a_segment_that_could_not_be_removed_from_a_disk_goes_later() {
+fn failed_deletion_of_a_local_segment_is_retried() {
     run_with(377, &SETTINGS, async |cluster| {
-        cluster.settle().await;
+        cluster.wait_until_ready().await;
         create(cluster, 3, &[]).await;
         produce(cluster, 0..1).await;
         let disk = cluster.simulation.world(cluster.host(1)).disk;
         // A segment takes this name before it goes.
-        let in_the_way = Path::new("/data").join(format!("{TOPIC}-0/{:020}.log.deleted", 0));
-        disk.create_dir_all(&in_the_way).expect("it is made");
+        let obstacle = Path::new("/data").join(format!("{TOPIC}-0/{:020}.log.deleted", 0));
+        disk.create_dir_all(&obstacle).expect("it is made");
         produce(cluster, 1..200).await;
-        only_active_left(cluster, &[2, 3]).await;
+        wait_for_local_deletion(cluster, &[2, 3]).await;
         cluster.simulation.sleep(Duration::from_secs(30)).await;
-        assert_eq!(segments(cluster, 1)[0], 0);
-        disk.remove_dir_all(&in_the_way).expect("it is removed");
-        only_active_left(cluster, &[1]).await;
+        assert_eq!(local_segments(cluster, 1)[0], 0);
+        disk.remove_dir_all(&obstacle).expect("it is removed");
+        wait_for_local_deletion(cluster, &[1]).await;
     });
 }
 
 /// Seed 13685 of the storm, where the cleaner was faster than one copy after another.
 #[test]
-fn copies_that_fail_again_and_again_keep_no_orphan() {
+fn repeatedly_failing_uploads_do_not_block_orphan_cleanup() {
     run_with(365, &SETTINGS, async |cluster| {
-        let through = cluster.settle().await;
-        create_at(cluster, through, 1).await;
+        let via = cluster.wait_until_ready().await;
+        create_at(cluster, via, 1).await;
         produce(cluster, 0..200).await;
-        only_active_left(cluster, &[1]).await;
-        let orphan = leave_orphan(cluster, 0).await;
-        let log = format!("/data/{TOPIC}-0/{:020}.log", segments(cluster, 1)[0]);
+        wait_for_local_deletion(cluster, &[1]).await;
+        let orphan = put_orphan(cluster, 0).await;
+        let log = format!("/data/{TOPIC}-0/{:020}.log", local_segments(cluster, 1)[0]);
         let disk = cluster.simulation.disk(cluster.host(1));
-        disk.rot(Path::new(&log), 1000, 0).expect("it is that long");
+        disk.corrupt(Path::new(&log), 1000, 0).expect("it is that long");
         produce(cluster, 200..400).await;
-        cluster.simulation.sleep(SWEPT).await;
-        assert!(segments(cluster, 1).len() > 1, "it cannot be copied");
+        cluster.simulation.sleep(CLEANUP_TIME).await;
+        assert!(local_segments(cluster, 1).len() > 1, "it cannot be copied");
         assert!(!keys(cluster).await.contains(&orphan));
     });
 }
 
 /// Seed 18833, where a clock had been twenty minutes ahead.
 #[test]
-fn an_orphan_from_the_future_keeps_no_other() {
+fn orphan_with_a_future_timestamp_does_not_block_cleanup() {
     run_with(366, &SETTINGS, async |cluster| {
-        cluster.settle().await;
+        cluster.wait_until_ready().await;
         let admin = create(cluster, 3, &[]).await;
         produce(cluster, 0..200).await;
-        only_active_left(cluster, &NODES).await;
-        let young = leave_orphan(cluster, now_ms(cluster)).await;
-        let unborn = leave_orphan(cluster, now_ms(cluster) + 1_200_000).await;
-        assert_eq!(admin.sweep_partition(&partition()).await.expect("it is led"), 0);
-        cluster.simulation.sleep(SWEPT).await;
-        let left = keys(cluster).await;
-        assert!(!left.contains(&young) && left.contains(&unborn), "{left:?}");
+        wait_for_local_deletion(cluster, &NODES).await;
+        let recent = put_orphan(cluster, now_ms(cluster)).await;
+        let future = put_orphan(cluster, now_ms(cluster) + 1_200_000).await;
+        assert_eq!(admin.delete_orphans(&partition()).await.expect("it is led"), 0);
+        cluster.simulation.sleep(CLEANUP_TIME).await;
+        let remaining = keys(cluster).await;
+        assert!(!remaining.contains(&recent) && remaining.contains(&future), "{remaining:?}");
     });
 }
 
 /// A pass that began anew each time would never end, and no tombstone would ever go.
 #[test]
-fn a_slow_pass_over_the_bucket_ends_though_that_is_away_now_and_then() {
+fn slow_remote_compaction_completes_despite_bucket_outages() {
     const KEYS: u8 = 40;
     const ROUNDS: usize = 16;
     // Ten megabytes, each read twice: more than three minutes.
     let slow = ("log.cleaner.io.max.bytes.per.second", "100000");
     run_with(367, &[&SETTINGS[..], &[slow]].concat(), async |cluster| {
-        cluster.settle().await;
+        cluster.wait_until_ready().await;
         let admin = create(cluster, 3, &[("klamm.remote.copy.max.lag.ms", "3000")]).await;
         let producer = Producer::new(cluster.clients(), ProducerOptions::default());
         for (round, key) in (0..ROUNDS).flat_map(|round| (0..KEYS).map(move |key| (round, key))) {
@@ -108,11 +108,11 @@ fn a_slow_pass_over_the_bucket_ends_though_that_is_away_now_and_then() {
         cluster.simulation.sleep(Duration::from_secs(30)).await;
         alter(&admin, &[("cleanup.policy", "compact")]).await;
         cluster.simulation.sleep(Duration::from_secs(30)).await;
-        let left = read(cluster, 0).await.len();
-        assert_eq!(left, ROUNDS * usize::from(KEYS), "the cleaner keeps to its rate");
+        let remaining = read(cluster, 0).await.len();
+        assert_eq!(remaining, ROUNDS * usize::from(KEYS), "the cleaner keeps to its rate");
         for _ in 0..30 {
-            let away = BucketFaults { refused: 1000, ..Default::default() };
-            cluster.simulation.set_bucket_faults(away);
+            let outage = BucketFaults { refused: 1000, ..Default::default() };
+            cluster.simulation.set_bucket_faults(outage);
             cluster.simulation.sleep(Duration::from_secs(6)).await;
             cluster.simulation.set_bucket_faults(BucketFaults::default());
             cluster.simulation.sleep(Duration::from_secs(34)).await;

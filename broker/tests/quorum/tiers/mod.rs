@@ -2,12 +2,12 @@
 
 pub(crate) mod bucket;
 mod collection;
-mod damage;
+mod corruption;
 mod elections;
 mod full;
 mod metrics;
 mod recovery;
-mod restoring;
+mod restore;
 mod settings;
 mod tiering;
 mod transactions;

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
-use client::admin::OffsetAt;
+use client::admin::OffsetSpec;
 use client::{Admin, Producer, ProducerOptions, ProducerRecord};
 use engine::tier::ObjectKind;
 use wire::fetch::request::{FetchPartition, FetchTopic};
@@ -17,15 +17,16 @@ use world::bucket::Condition;
 use world::simulated::{BucketFaults, PoolLatency};
 
 use super::bucket::{
-    SETTINGS, SWEPT, TOPIC, VALUE, bound, bucket, create, create_at, elect_unclean, has_all, keys,
-    leader, nothing_leaked, objects, only_active_left, partition, produce, read, segments, value,
+    CLEANUP_TIME, SETTINGS, TOPIC, VALUE_BYTES, assert_no_orphans, assert_records, bucket, create,
+    create_at, elect_unclean, keys, leader, list_offset, local_segments, objects, partition,
+    produce, read, value, wait_for_local_deletion,
 };
 use crate::cluster::{Cluster, NODES, TIMEOUT, run_with};
-use crate::topics::{self, create_on, in_sync, reassign};
-use crate::upkeep::ask;
+use crate::maintenance::send_to;
+use crate::topics::{self, create_on, reassign, wait_for_isr};
 
 /// What ListOffsets answers to a timestamp with a meaning of its own.
-async fn special(cluster: &Cluster, through: i32, timestamp: i64) -> i64 {
+async fn special_offset(cluster: &Cluster, via: i32, timestamp: i64) -> i64 {
     let partition = ListOffsetsPartition { timestamp, ..Default::default() };
     let topic = ListOffsetsTopic {
         name: Str::from_static(TOPIC),
@@ -33,36 +34,37 @@ async fn special(cluster: &Cluster, through: i32, timestamp: i64) -> i64 {
         ..Default::default()
     };
     let request = ListOffsetsRequest { replica_id: -1, topics: vec![topic], ..Default::default() };
-    let answer = ask(cluster, through, request).await.topics.remove(0).partitions.remove(0);
-    assert_eq!(answer.error_code, 0, "{timestamp}");
-    answer.offset
+    let response = send_to(cluster, via, request).await.topics.remove(0).partitions.remove(0);
+    assert_eq!(response.error_code, 0, "{timestamp}");
+    response.offset
 }
 
 #[test]
-fn what_is_only_in_the_bucket_is_read_as_if_it_were_here() {
+fn remote_records_are_read_and_looked_up_like_local_ones() {
     run_with(300, &SETTINGS, async |cluster| {
-        cluster.settle().await;
+        cluster.wait_until_ready().await;
         let admin = create(cluster, 3, &[]).await;
         produce(cluster, 0..400).await;
-        only_active_left(cluster, &[1, 2, 3]).await;
-        has_all(cluster, 0, 400).await;
-        has_all(cluster, 333, 400).await;
-        let through = leader(&admin).await.expect("it has one");
-        let local_start = segments(cluster, through)[0];
-        assert_eq!(bound(&admin, OffsetAt::Earliest).await, 0);
-        let found = [special(cluster, through, -4).await, special(cluster, through, -5).await];
-        assert_eq!(found, [local_start, local_start - 1]);
-        assert_eq!(special(cluster, through, -6).await, local_start);
+        wait_for_local_deletion(cluster, &[1, 2, 3]).await;
+        assert_records(cluster, 0, 400).await;
+        assert_records(cluster, 333, 400).await;
+        let via = leader(&admin).await.expect("it has one");
+        let local_start = local_segments(cluster, via)[0];
+        assert_eq!(list_offset(&admin, OffsetSpec::Earliest).await, 0);
+        let actual =
+            [special_offset(cluster, via, -4).await, special_offset(cluster, via, -5).await];
+        assert_eq!(actual, [local_start, local_start - 1]);
+        assert_eq!(special_offset(cluster, via, -6).await, local_start);
         // By time, wherever the record is.
         let records = read(cluster, 0).await;
-        for wanted in [0, 57, 200, 399].map(|at| &records[at]) {
-            let first = records.iter().find(|record| record.timestamp >= wanted.timestamp);
-            let found = bound(&admin, OffsetAt::Time(wanted.timestamp)).await;
-            assert_eq!(Some(found), first.map(|record| record.offset));
+        for target in [0, 57, 200, 399].map(|index| &records[index]) {
+            let first = records.iter().find(|record| record.timestamp >= target.timestamp);
+            let actual = list_offset(&admin, OffsetSpec::Time(target.timestamp)).await;
+            assert_eq!(Some(actual), first.map(|record| record.offset));
         }
         let newest = records.iter().map(|record| record.timestamp).max();
-        let found = bound(&admin, OffsetAt::MaxTimestamp).await;
-        assert_eq!(usize::try_from(found).map(|at| Some(records[at].timestamp)), Ok(newest));
+        let actual = list_offset(&admin, OffsetSpec::MaxTimestamp).await;
+        assert_eq!(usize::try_from(actual).map(|index| Some(records[index].timestamp)), Ok(newest));
         // Which leader wrote the first records is known as well.
         let partition = OffsetForLeaderPartition { current_leader_epoch: -1, ..Default::default() };
         let topic = OffsetForLeaderTopic {
@@ -75,15 +77,15 @@ fn what_is_only_in_the_bucket_is_read_as_if_it_were_here() {
             topics: vec![topic],
             ..Default::default()
         };
-        let answer = ask(cluster, through, request).await.topics.remove(0).partitions.remove(0);
-        assert_eq!((answer.error_code, answer.leader_epoch, answer.end_offset), (0, 0, 400));
+        let response = send_to(cluster, via, request).await.topics.remove(0).partitions.remove(0);
+        assert_eq!((response.error_code, response.leader_epoch, response.end_offset), (0, 0, 400));
     });
 }
 
 #[test]
-fn the_newest_record_is_the_newest_of_those_that_are_left() {
+fn max_timestamp_ignores_deleted_records() {
     run_with(353, &SETTINGS, async |cluster| {
-        cluster.settle().await;
+        cluster.wait_until_ready().await;
         let admin = create(cluster, 3, &[]).await;
         let producer = Producer::new(cluster.clients(), ProducerOptions::default());
         let now_ms = cluster.simulation.world(cluster.host(1)).clock.wall_ms();
@@ -96,60 +98,60 @@ fn the_newest_record_is_the_newest_of_those_that_are_left() {
             producer.send(record).await.expect("it is taken").wait().await.expect("it is written");
         }
         produce(cluster, 2..200).await;
-        only_active_left(cluster, &NODES).await;
+        wait_for_local_deletion(cluster, &NODES).await;
         for newest in [0, 1] {
-            assert_eq!(bound(&admin, OffsetAt::MaxTimestamp).await, newest);
+            assert_eq!(list_offset(&admin, OffsetSpec::MaxTimestamp).await, newest);
             let deleted = admin.delete_records(&BTreeMap::from([(partition(), newest + 1)])).await;
             deleted.expect("they are deleted");
         }
-        let left = read(cluster, 2).await;
-        let found = bound(&admin, OffsetAt::MaxTimestamp).await;
-        let found = left.iter().find(|record| record.offset == found);
-        let newest = left.iter().map(|record| record.timestamp).max();
-        assert_eq!(found.map(|record| record.timestamp), newest);
+        let remaining = read(cluster, 2).await;
+        let actual = list_offset(&admin, OffsetSpec::MaxTimestamp).await;
+        let actual = remaining.iter().find(|record| record.offset == actual);
+        let newest = remaining.iter().map(|record| record.timestamp).max();
+        assert_eq!(actual.map(|record| record.timestamp), newest);
     });
 }
 
 #[test]
-fn a_quiet_topic_has_few_objects() {
+fn small_segments_of_a_quiet_topic_are_merged() {
     run_with(354, &SETTINGS, async |cluster| {
-        cluster.settle().await;
+        cluster.wait_until_ready().await;
         create(cluster, 3, &[("klamm.remote.copy.max.lag.ms", "2000")]).await;
         for number in 0..40 {
             produce(cluster, number..number + 1).await;
             cluster.simulation.sleep(Duration::from_secs(4)).await;
         }
         // Each manifest that lets go of others becomes one itself, to be let go of with the next ones.
-        cluster.simulation.sleep(3 * SWEPT).await;
+        cluster.simulation.sleep(3 * CLEANUP_TIME).await;
         let segments = objects(cluster, ObjectKind::Segment).await;
         assert!(segments.len() < 20, "{segments:?}");
-        nothing_leaked(cluster).await;
-        has_all(cluster, 0, 40).await;
+        assert_no_orphans(cluster).await;
+        assert_records(cluster, 0, 40).await;
     });
 }
 
 #[test]
-fn what_was_copied_early_leaves_the_disks_of_followers_too() {
+fn records_uploaded_early_are_deleted_from_followers_too() {
     run_with(359, &SETTINGS, async |cluster| {
-        cluster.settle().await;
+        cluster.wait_until_ready().await;
         let large = [("segment.bytes", "1073741824"), ("klamm.remote.copy.max.lag.ms", "2000")];
         create(cluster, 3, &large).await;
         produce(cluster, 0..200).await;
         cluster.simulation.sleep(Duration::from_secs(5)).await;
         // The newest byte stays here, with all of its segment.
         produce(cluster, 200..201).await;
-        let is_gone = |it: &Cluster| NODES.iter().all(|id| segments(it, *id)[0] == 200);
-        cluster.within(Duration::from_secs(60), "it is let go of", is_gone).await;
-        has_all(cluster, 0, 201).await;
+        let is_deleted = |it: &Cluster| NODES.iter().all(|id| local_segments(it, *id)[0] == 200);
+        cluster.wait_until(Duration::from_secs(60), "it is let go of", is_deleted).await;
+        assert_records(cluster, 0, 201).await;
     });
 }
 
 /// Nobody writes any more, so no later flush would take note of it.
 #[test]
-fn what_is_closed_while_a_flush_runs_is_copied_as_well() {
+fn segment_closed_during_a_flush_is_uploaded() {
     for seed in 360..364 {
         run_with(seed, &SETTINGS, async |cluster| {
-            cluster.settle().await;
+            cluster.wait_until_ready().await;
             let admin = create(cluster, 3, &[("klamm.remote.copy.max.lag.ms", "2000")]).await;
             let slow = Duration::from_millis(2500)..Duration::from_millis(3500);
             let slow = PoolLatency { flush: slow, ..PoolLatency::default() };
@@ -158,18 +160,18 @@ fn what_is_closed_while_a_flush_runs_is_copied_as_well() {
             }
             produce(cluster, 0..20).await;
             cluster.simulation.sleep(Duration::from_secs(60)).await;
-            let through = leader(&admin).await.expect("it has one");
-            assert_eq!(special(cluster, through, -5).await, 19, "seed {seed}: the newest there");
+            let via = leader(&admin).await.expect("it has one");
+            assert_eq!(special_offset(cluster, via, -5).await, 19, "seed {seed}: the newest there");
         });
     }
 }
 
 #[test]
-fn small_segments_stay_until_what_they_have_become_counts() {
-    let rarely = [("log.retention.check.interval.ms", "60000")];
-    let settings: Vec<(&str, &str)> = SETTINGS.into_iter().chain(rarely).collect();
+fn small_segments_are_kept_until_their_merge_is_committed() {
+    let rare_retention = [("log.retention.check.interval.ms", "60000")];
+    let settings: Vec<(&str, &str)> = SETTINGS.into_iter().chain(rare_retention).collect();
     run_with(355, &settings, async |cluster| {
-        cluster.settle().await;
+        cluster.wait_until_ready().await;
         create(cluster, 3, &[("klamm.remote.copy.max.lag.ms", "1000")]).await;
         for number in 0..20 {
             produce(cluster, number..number + 1).await;
@@ -177,25 +179,25 @@ fn small_segments_stay_until_what_they_have_become_counts() {
         }
         // All are copied, and not looked at yet.
         cluster.simulation.sleep(Duration::from_secs(5)).await;
-        cluster.flaws.refuses_manifests.store(true, Ordering::Relaxed);
+        cluster.bucket_faults.rejects_manifests.store(true, Ordering::Relaxed);
         // They become one again and again, and clocks say that nobody can be reading them any more.
         for _ in 0..2000 {
             NODES.iter().for_each(|id| cluster.simulation.jump_clock(cluster.host(*id), 61_000));
             cluster.simulation.sleep(Duration::from_millis(20)).await;
         }
-        cluster.flaws.refuses_manifests.store(false, Ordering::Relaxed);
-        has_all(cluster, 0, 20).await;
-        cluster.simulation.sleep(2 * SWEPT).await;
+        cluster.bucket_faults.rejects_manifests.store(false, Ordering::Relaxed);
+        assert_records(cluster, 0, 20).await;
+        cluster.simulation.sleep(2 * CLEANUP_TIME).await;
         assert!(objects(cluster, ObjectKind::Segment).await.len() < 10);
-        has_all(cluster, 0, 20).await;
+        assert_records(cluster, 0, 20).await;
     });
 }
 
 #[test]
-fn a_leader_that_dies_while_it_copies_leaves_no_hole_and_nothing_for_ever() {
+fn leader_killed_during_an_upload_leaves_no_gap_or_orphan() {
     for seed in 301..304 {
         run_with(seed, &SETTINGS, async |cluster| {
-            cluster.settle().await;
+            cluster.wait_until_ready().await;
             let admin = create(cluster, 3, &[]).await;
             let slow = Duration::from_secs(1)..Duration::from_secs(3);
             cluster
@@ -206,184 +208,181 @@ fn a_leader_that_dies_while_it_copies_leaves_no_hole_and_nothing_for_ever() {
             cluster.simulation.sleep(Duration::from_millis(2000 + 1500 * (seed - 300))).await;
             cluster.kill(first);
             cluster
-                .within(Duration::from_secs(10), "others decide", |it| it.leader().is_some())
+                .wait_until(Duration::from_secs(10), "others decide", |it| it.leader().is_some())
                 .await;
             produce(cluster, 300..400).await;
             cluster.start(first);
-            cluster.settle().await;
+            cluster.wait_until_ready().await;
             cluster.simulation.set_bucket_faults(BucketFaults::default());
-            only_active_left(cluster, &[1, 2, 3]).await;
-            has_all(cluster, 0, 400).await;
-            cluster.simulation.sleep(SWEPT).await;
-            nothing_leaked(cluster).await;
-            has_all(cluster, 0, 400).await;
+            wait_for_local_deletion(cluster, &[1, 2, 3]).await;
+            assert_records(cluster, 0, 400).await;
+            cluster.simulation.sleep(CLEANUP_TIME).await;
+            assert_no_orphans(cluster).await;
+            assert_records(cluster, 0, 400).await;
         });
     }
 }
 
 #[test]
-fn a_bucket_that_refuses_forgets_to_answer_and_acts_late_costs_time_only() {
+fn rejected_lost_and_delayed_bucket_requests_only_cause_delays() {
     for seed in 310..313 {
         run_with(seed, &SETTINGS, async |cluster| {
-            cluster.settle().await;
+            cluster.wait_until_ready().await;
             create(cluster, 3, &[]).await;
             let faults = BucketFaults {
                 refused: 100,
-                answer_lost: 100,
-                late: 50,
+                response_lost: 100,
+                delayed_write: 50,
                 stale_list: 200,
                 ..Default::default()
             };
             cluster.simulation.set_bucket_faults(faults);
             produce(cluster, 0..400).await;
-            only_active_left(cluster, &[1, 2, 3]).await;
-            has_all(cluster, 0, 400).await;
-            cluster.simulation.sleep(SWEPT).await;
+            wait_for_local_deletion(cluster, &[1, 2, 3]).await;
+            assert_records(cluster, 0, 400).await;
+            cluster.simulation.sleep(CLEANUP_TIME).await;
             cluster.simulation.set_bucket_faults(BucketFaults::default());
-            cluster.simulation.sleep(SWEPT).await;
-            nothing_leaked(cluster).await;
-            has_all(cluster, 0, 400).await;
+            cluster.simulation.sleep(CLEANUP_TIME).await;
+            assert_no_orphans(cluster).await;
+            assert_records(cluster, 0, 400).await;
         });
     }
 }
 
 #[test]
-fn a_broker_with_a_new_disk_begins_behind_the_bucket() {
+fn broker_with_a_new_disk_starts_at_the_remote_end() {
     run_with(320, &SETTINGS, async |cluster| {
-        let through = cluster.settle().await;
+        let via = cluster.wait_until_ready().await;
         create(cluster, 3, &[]).await;
         produce(cluster, 0..400).await;
-        only_active_left(cluster, &[1, 2, 3]).await;
-        let wiped = if through == 1 { 2 } else { 1 };
+        wait_for_local_deletion(cluster, &[1, 2, 3]).await;
+        let wiped = if via == 1 { 2 } else { 1 };
         cluster.kill(wiped);
         cluster.wipe(wiped);
         cluster.start(wiped);
-        cluster.settle().await;
-        in_sync(cluster, through, TOPIC, 3).await;
-        assert_eq!(segments(cluster, wiped), segments(cluster, through));
+        cluster.wait_until_ready().await;
+        wait_for_isr(cluster, via, TOPIC, 3).await;
+        assert_eq!(local_segments(cluster, wiped), local_segments(cluster, via));
         // It can do all that the others can.
-        reassign(cluster, through, TOPIC, &[wiped]).await;
-        in_sync(cluster, through, TOPIC, 1).await;
+        reassign(cluster, via, TOPIC, &[wiped]).await;
+        wait_for_isr(cluster, via, TOPIC, 1).await;
         produce(cluster, 400..500).await;
-        only_active_left(cluster, &[wiped]).await;
-        has_all(cluster, 0, 500).await;
+        wait_for_local_deletion(cluster, &[wiped]).await;
+        assert_records(cluster, 0, 500).await;
     });
 }
 
 #[test]
-fn what_is_in_the_bucket_outlives_the_only_disk() {
+fn remote_records_survive_the_loss_of_the_only_disk() {
     run_with(321, &SETTINGS, async |cluster| {
-        let through = cluster.settle().await;
+        let via = cluster.wait_until_ready().await;
         let admin = create(cluster, 1, &[("klamm.remote.copy.max.lag.ms", "5000")]).await;
         produce(cluster, 0..200).await;
         // The active segment is copied as well, as it is old by then.
-        let only = leader(&admin).await.expect("it has one");
+        let broker = leader(&admin).await.expect("it has one");
         cluster.simulation.sleep(Duration::from_secs(30)).await;
-        cluster.kill(only);
-        cluster.wipe(only);
-        cluster.start(only);
-        cluster.settle().await;
-        let through = if through == only { cluster.settle().await } else { through };
+        cluster.kill(broker);
+        cluster.wipe(broker);
+        cluster.start(broker);
+        cluster.wait_until_ready().await;
+        let via = if via == broker { cluster.wait_until_ready().await } else { via };
         // It has lost its standing with its disk.
-        elect_unclean(cluster, &admin, only).await;
-        in_sync(cluster, through, TOPIC, 1).await;
-        has_all(cluster, 0, 200).await;
+        elect_unclean(cluster, &admin, broker).await;
+        wait_for_isr(cluster, via, TOPIC, 1).await;
+        assert_records(cluster, 0, 200).await;
         produce(cluster, 200..300).await;
-        has_all(cluster, 0, 300).await;
+        assert_records(cluster, 0, 300).await;
     });
 }
 
 #[test]
-fn nothing_is_left_of_a_deleted_topic() {
+fn deleted_topic_is_removed_from_the_bucket() {
     run_with(330, &SETTINGS, async |cluster| {
-        cluster.settle().await;
+        cluster.wait_until_ready().await;
         let admin = create(cluster, 3, &[]).await;
         produce(cluster, 0..400).await;
-        only_active_left(cluster, &[1, 2, 3]).await;
+        wait_for_local_deletion(cluster, &[1, 2, 3]).await;
         assert!(keys(cluster).await.len() > 5);
         admin.delete_topic(TOPIC).await.expect("it is deleted");
-        cluster.simulation.sleep(SWEPT).await;
+        cluster.simulation.sleep(CLEANUP_TIME).await;
         assert_eq!(keys(cluster).await, ["owner"]);
     });
 }
 
 #[test]
-fn what_is_too_old_or_deleted_leaves_the_bucket() {
+fn expired_and_deleted_records_are_removed_from_the_bucket() {
     run_with(331, &SETTINGS, async |cluster| {
-        cluster.settle().await;
+        cluster.wait_until_ready().await;
         let admin = create(cluster, 3, &[("retention.bytes", "3145728")]).await;
         produce(cluster, 0..600).await;
-        only_active_left(cluster, &[1, 2, 3]).await;
+        wait_for_local_deletion(cluster, &[1, 2, 3]).await;
         cluster.simulation.sleep(Duration::from_secs(20)).await;
-        let start = bound(&admin, OffsetAt::Earliest).await;
+        let start = list_offset(&admin, OffsetSpec::Earliest).await;
         assert!((350..420).contains(&start), "three segments are kept: {start}");
         let from = usize::try_from(start).expect("it is an offset");
-        has_all(cluster, from, 600).await;
+        assert_records(cluster, from, 600).await;
         let deleted = admin.delete_records(&BTreeMap::from([(partition(), start + 100)])).await;
         assert_eq!(deleted.expect("they are deleted")[&partition()], start + 100);
-        cluster.simulation.sleep(SWEPT).await;
+        cluster.simulation.sleep(CLEANUP_TIME).await;
         let oldest = objects(cluster, ObjectKind::Segment).await;
         let oldest = oldest.iter().map(|name| name.base).min();
         assert!(oldest.is_some_and(|base| base > start), "{oldest:?}, {start}");
-        has_all(cluster, from + 100, 600).await;
+        assert_records(cluster, from + 100, 600).await;
     });
 }
 
 #[test]
-fn without_its_bucket_a_cluster_takes_records_until_its_disks_are_full() {
+fn writes_continue_during_a_bucket_outage_up_to_the_storage_limit() {
     let limit = [("klamm.storage.limit.bytes", "12582912")];
     let settings: Vec<(&str, &str)> = SETTINGS.into_iter().chain(limit).collect();
     run_with(340, &settings, async |cluster| {
-        cluster.settle().await;
+        cluster.wait_until_ready().await;
         let admin = create(cluster, 3, &[]).await;
         cluster.simulation.set_bucket_faults(BucketFaults { refused: 1000, ..Default::default() });
         produce(cluster, 0..600).await;
-        has_all(cluster, 0, 600).await;
+        assert_records(cluster, 0, 600).await;
         let options = ProducerOptions {
             delivery_timeout: Duration::from_secs(5),
-            batch_bytes: VALUE,
+            batch_bytes: VALUE_BYTES,
             ..Default::default()
         };
         let producer = Producer::new(cluster.clients(), options);
-        let mut taken = 600;
-        let refusal = loop {
-            let value = Some(value(taken));
+        let mut accepted = 600;
+        let error = loop {
+            let value = Some(value(accepted));
             let record = ProducerRecord { topic: TOPIC.to_owned(), value, ..Default::default() };
             match producer.send(record).await.expect("it is taken").wait().await {
-                Ok(_) => taken += 1,
+                Ok(_) => accepted += 1,
                 Err(error) => break error.to_string(),
             }
-            assert!(taken < 900, "there is a limit");
+            assert!(accepted < 900, "there is a limit");
         };
-        assert!(
-            refusal.contains("cannot be uploaded to the bucket: bucket unavailable"),
-            "{refusal}"
-        );
+        assert!(error.contains("cannot be uploaded to the bucket: bucket unavailable"), "{error}");
         cluster.simulation.set_bucket_faults(BucketFaults::default());
-        only_active_left(cluster, &[1, 2, 3]).await;
-        produce(cluster, taken..taken + 100).await;
-        has_all(cluster, 0, taken + 100).await;
-        assert_eq!(bound(&admin, OffsetAt::Earliest).await, 0);
+        wait_for_local_deletion(cluster, &[1, 2, 3]).await;
+        produce(cluster, accepted..accepted + 100).await;
+        assert_records(cluster, 0, accepted + 100).await;
+        assert_eq!(list_offset(&admin, OffsetSpec::Earliest).await, 0);
     });
 }
 
 #[test]
-fn a_bucket_that_lets_go_of_nothing_takes_and_gives_as_ever() {
+fn bucket_that_rejects_deletes_still_serves_uploads_and_reads() {
     run_with(341, &SETTINGS, async |cluster| {
-        cluster.settle().await;
-        cluster.flaws.keeps_all.store(true, Ordering::Relaxed);
+        cluster.wait_until_ready().await;
+        cluster.bucket_faults.rejects_deletes.store(true, Ordering::Relaxed);
         let admin = create(cluster, 3, &[("retention.bytes", "3145728")]).await;
         produce(cluster, 0..300).await;
-        cluster.simulation.sleep(SWEPT).await;
-        let why = admin.bucket_error().await.expect("they answer").expect("somebody has to know");
-        assert!(why.ends_with("nothing may be deleted"), "{why}");
+        cluster.simulation.sleep(CLEANUP_TIME).await;
+        let error = admin.bucket_error().await.expect("they answer").expect("somebody has to know");
+        assert!(error.ends_with("nothing may be deleted"), "{error}");
         produce(cluster, 300..600).await;
-        only_active_left(cluster, &NODES).await;
-        let start = bound(&admin, OffsetAt::Earliest).await;
-        has_all(cluster, usize::try_from(start).expect("it is an offset"), 600).await;
-        cluster.flaws.keeps_all.store(false, Ordering::Relaxed);
-        cluster.simulation.sleep(2 * SWEPT).await;
-        nothing_leaked(cluster).await;
+        wait_for_local_deletion(cluster, &NODES).await;
+        let start = list_offset(&admin, OffsetSpec::Earliest).await;
+        assert_records(cluster, usize::try_from(start).expect("it is an offset"), 600).await;
+        cluster.bucket_faults.rejects_deletes.store(false, Ordering::Relaxed);
+        cluster.simulation.sleep(2 * CLEANUP_TIME).await;
+        assert_no_orphans(cluster).await;
     });
 }
 
@@ -404,19 +403,20 @@ async fn fetch(cluster: &Cluster, topics: [&'static str; 2], max_bytes: i32) -> 
         ..Default::default()
     };
     let connection = cluster.connect(1).await.expect("it listens");
-    let answer = connection.ask_at(&request, VERSION, TIMEOUT).await.expect("it answers");
-    [0, 1].map(|at| {
-        let records = answer.responses[at].partitions[0].records.clone()?.into_bytes();
+    let response =
+        connection.send_with_version(&request, VERSION, TIMEOUT).await.expect("it answers");
+    [0, 1].map(|index| {
+        let records = response.responses[index].partitions[0].records.clone()?.into_bytes();
         records.first_chunk().map(|offset| i64::from_be_bytes(*offset))
     })
 }
 
 #[test]
-fn old_records_keep_nobody_from_new_ones_and_none_is_passed_over() {
+fn remote_reads_neither_block_local_ones_nor_skip_records() {
     run_with(342, &SETTINGS, async |cluster| {
-        let through = cluster.settle().await;
-        create_at(cluster, through, 1).await;
-        create_on(cluster, through, "news", &[1]).await;
+        let via = cluster.wait_until_ready().await;
+        create_at(cluster, via, 1).await;
+        create_on(cluster, via, "news", &[1]).await;
         // A large batch, and smaller ones in the segments behind it.
         let producer = Producer::new(cluster.clients(), ProducerOptions::default());
         let (topic, value) = (TOPIC.to_owned(), Some(vec![7; 300 << 10].into()));
@@ -424,7 +424,7 @@ fn old_records_keep_nobody_from_new_ones_and_none_is_passed_over() {
         producer.send(large).await.expect("it is taken").wait().await.expect("it is written");
         produce(cluster, 0..200).await;
         topics::produce(cluster, "news", 1).await;
-        only_active_left(cluster, &[1]).await;
+        wait_for_local_deletion(cluster, &[1]).await;
 
         cluster.simulation.set_bucket_faults(BucketFaults { refused: 1000, ..Default::default() });
         assert_eq!(fetch(cluster, [TOPIC, "news"], 64 << 10).await, [None, Some(0)]);
@@ -439,7 +439,7 @@ fn old_records_keep_nobody_from_new_ones_and_none_is_passed_over() {
 }
 
 #[test]
-fn a_deleted_key_stays_so_though_the_bucket_is_compacted_with_interruptions() {
+fn deleted_key_stays_deleted_when_remote_compaction_is_interrupted() {
     const COMPACTED: [(&str, &str); 4] = [
         ("cleanup.policy", "compact"),
         ("min.cleanable.dirty.ratio", "0.01"),
@@ -451,9 +451,9 @@ fn a_deleted_key_stays_so_though_the_bucket_is_compacted_with_interruptions() {
         let memory = [("log.cleaner.dedupe.buffer.size", memory)];
         let settings: Vec<(&str, &str)> = SETTINGS.into_iter().chain(memory).collect();
         run_with(seed, &settings, async |cluster| {
-            cluster.settle().await;
+            cluster.wait_until_ready().await;
             create(cluster, 3, &COMPACTED).await;
-            let faults = BucketFaults { refused: 100, answer_lost: 100, ..Default::default() };
+            let faults = BucketFaults { refused: 100, response_lost: 100, ..Default::default() };
             cluster.simulation.set_bucket_faults(faults);
             let producer = Producer::new(cluster.clients(), ProducerOptions::default());
             // Of forty keys the first half is deleted in the end.
@@ -469,104 +469,104 @@ fn a_deleted_key_stays_so_though_the_bucket_is_compacted_with_interruptions() {
                         value: (!is_deleted).then(|| value(round)),
                         ..Default::default()
                     };
-                    let sent = producer.send(record).await.expect("it is taken");
-                    sent.wait().await.expect("it is written");
+                    let delivery = producer.send(record).await.expect("it is taken");
+                    delivery.wait().await.expect("it is written");
                 }
                 cluster.simulation.sleep(Duration::from_secs(45)).await;
             }
             cluster.simulation.set_bucket_faults(BucketFaults::default());
-            cluster.simulation.sleep(2 * SWEPT).await;
-            let last: BTreeMap<_, _> =
+            cluster.simulation.sleep(2 * CLEANUP_TIME).await;
+            let latest: BTreeMap<_, _> =
                 read(cluster, 0).await.into_iter().map(|it| (it.key, it.value)).collect();
-            let alive = last.into_iter().filter_map(|(key, value)| Some((key?, value?)));
+            let live = latest.into_iter().filter_map(|(key, value)| Some((key?, value?)));
             let expected = (20..40u8).map(|key| (Bytes::from(vec![key]), value(7)));
-            assert!(alive.eq(expected), "seed {seed}");
+            assert!(live.eq(expected), "seed {seed}");
         });
     }
 }
 
 /// Where the last segment ends, and what is wrong with those before.
 async fn verify(admin: &Admin) -> (i64, Vec<String>) {
-    let (mut end, mut damages) = (0, Vec::new());
+    let (mut end, mut problems) = (0, Vec::new());
     while let Some(segment) = admin.verify_segment(&partition(), end).await.expect("it is led") {
         end = segment.next_offset;
-        damages.extend(segment.damage);
+        problems.extend(segment.corruption);
     }
-    (end, damages)
+    (end, problems)
 }
 
 #[test]
-fn what_has_rotted_in_the_bucket_is_found() {
+fn verification_finds_corrupt_truncated_and_missing_segments() {
     run_with(350, &SETTINGS, async |cluster| {
-        cluster.settle().await;
+        cluster.wait_until_ready().await;
         let admin = create(cluster, 3, &[]).await;
         produce(cluster, 0..400).await;
-        only_active_left(cluster, &NODES).await;
-        let end = bound(&admin, OffsetAt::LatestTiered).await + 1;
+        wait_for_local_deletion(cluster, &NODES).await;
+        let end = list_offset(&admin, OffsetSpec::LatestTiered).await + 1;
         assert_eq!(verify(&admin).await, (end, Vec::new()));
         let bucket = bucket(cluster);
         let segments = keys(cluster).await.into_iter().filter(|key| key.ends_with(".segment"));
         let segments: Vec<String> = segments.collect();
         let object = bucket.get(&segments[0]).await.expect("it is there");
-        let mut rotten = object.bytes.to_vec();
-        *rotten.last_mut().expect("it is not empty") ^= 1;
-        bucket.put(&segments[0], rotten.into(), Condition::None).await.expect("it is replaced");
+        let mut corrupt = object.bytes.to_vec();
+        *corrupt.last_mut().expect("it is not empty") ^= 1;
+        bucket.put(&segments[0], corrupt.into(), Condition::None).await.expect("it is replaced");
         bucket.put(&segments[1], object.bytes.slice(..99), Condition::None).await.expect("cut");
         bucket.delete(&segments[2]).await.expect("it is removed");
-        let (to, damages) = verify(&admin).await;
-        assert_eq!((to, damages.len()), (end, 3), "{damages:?}");
-        for (damage, (key, what)) in damages.iter().zip(segments.iter().zip([
+        let (verified_end, problems) = verify(&admin).await;
+        assert_eq!((verified_end, problems.len()), (end, 3), "{problems:?}");
+        for (problem, (key, expected)) in problems.iter().zip(segments.iter().zip([
             "does not match its checksum",
             "is shorter than its",
             "is missing",
         ])) {
-            assert!(damage.contains(key.as_str()) && damage.contains(what), "{damage}");
+            assert!(problem.contains(key.as_str()) && problem.contains(expected), "{problem}");
         }
     });
 }
 
 #[test]
-fn a_manifest_that_has_rotted_gives_way_to_the_one_before() {
+fn corrupt_manifest_falls_back_to_its_predecessor() {
     run_with(352, &SETTINGS, async |cluster| {
-        cluster.settle().await;
+        cluster.wait_until_ready().await;
         create(cluster, 3, &[]).await;
         produce(cluster, 0..400).await;
-        only_active_left(cluster, &NODES).await;
-        cluster.simulation.sleep(SWEPT).await;
+        wait_for_local_deletion(cluster, &NODES).await;
+        cluster.simulation.sleep(CLEANUP_TIME).await;
         let manifests = objects(cluster, ObjectKind::Manifest).await;
         let newest = manifests.iter().max_by_key(|name| (name.epoch, name.id));
         let newest = newest.expect("there is one").to_string();
         let key = keys(cluster).await.into_iter().find(|key| key.ends_with(&newest));
-        let (rotten, key) =
+        let (corrupt, key) =
             (Bytes::from_static(b"not what was written"), key.expect("it was listed"));
-        bucket(cluster).put(&key, rotten, Condition::None).await.expect("it is replaced");
+        bucket(cluster).put(&key, corrupt, Condition::None).await.expect("it is replaced");
         // Nobody remembers what it said.
         NODES.into_iter().for_each(|id| cluster.kill(id));
         NODES.into_iter().for_each(|id| cluster.start(id));
-        cluster.settle().await;
+        cluster.wait_until_ready().await;
         cluster.simulation.sleep(Duration::from_secs(30)).await;
-        has_all(cluster, 0, 400).await;
+        assert_records(cluster, 0, 400).await;
         produce(cluster, 400..600).await;
-        only_active_left(cluster, &NODES).await;
-        has_all(cluster, 0, 600).await;
+        wait_for_local_deletion(cluster, &NODES).await;
+        assert_records(cluster, 0, 600).await;
     });
 }
 
 /// It may be at it as long as the bucket takes to answer.
 #[test]
-fn what_a_former_leader_writes_late_is_removed() {
+fn late_write_of_a_former_leader_is_cleaned_up() {
     run_with(358, &SETTINGS, async |cluster| {
-        cluster.settle().await;
+        cluster.wait_until_ready().await;
         create(cluster, 3, &[]).await;
         produce(cluster, 0..200).await;
         cluster.simulation.sleep(Duration::from_secs(30)).await;
-        let known = keys(cluster).await;
-        let segment = known.iter().find(|key| key.ends_with(".segment")).expect("there is one");
+        let existing = keys(cluster).await;
+        let segment = existing.iter().find(|key| key.ends_with(".segment")).expect("there is one");
         let (head, _) = segment.rsplit_once('-').expect("it has an id");
-        let made_ms = u128::try_from(cluster.client.clock.wall_ms()).expect("it is after 1970");
-        let late = format!("{head}-{:032x}.manifest", made_ms << 80);
+        let created_ms = u128::try_from(cluster.client.clock.wall_ms()).expect("it is after 1970");
+        let late = format!("{head}-{:032x}.manifest", created_ms << 80);
         bucket(cluster).put(&late, Bytes::new(), Condition::None).await.expect("it is written");
-        cluster.simulation.sleep(SWEPT).await;
+        cluster.simulation.sleep(CLEANUP_TIME).await;
         assert!(!keys(cluster).await.contains(&late));
     });
 }

@@ -9,7 +9,11 @@ use super::bucket::{SETTINGS, create, partition, read};
 use crate::cluster::{Cluster, NODES, run_with};
 
 /// Writes a record, and an offset for the group that is named like the producer.
-async fn begin(cluster: &Cluster, id: &'static str, offset: i64) -> TransactionalProducer {
+async fn begin_transaction(
+    cluster: &Cluster,
+    id: &'static str,
+    offset: i64,
+) -> TransactionalProducer {
     let options = TransactionOptions { id: id.to_owned(), timeout_ms: 900_000, is_v2: true };
     let mut producer =
         TransactionalProducer::init(cluster.clients(), options).await.expect("it starts");
@@ -21,19 +25,19 @@ async fn begin(cluster: &Cluster, id: &'static str, offset: i64) -> Transactiona
 
 #[test]
 fn a_restore_keeps_outcomes_although_the_markers_were_never_uploaded() {
-    let more = [
+    let extra_settings = [
         super::metrics::HTTP,
         ("offsets.topic.num.partitions", "1"),
         ("transaction.state.log.num.partitions", "1"),
     ];
-    run_with(5101, &[&SETTINGS[..], &more].concat(), async |cluster| {
-        cluster.settle().await;
+    run_with(5101, &[&SETTINGS[..], &extra_settings].concat(), async |cluster| {
+        cluster.wait_until_ready().await;
         create(cluster, 3, &[("klamm.remote.copy.max.lag.ms", "5000")]).await;
-        let mut committed = begin(cluster, "committed", 1).await;
-        let mut aborted = begin(cluster, "aborted", 2).await;
+        let mut committed = begin_transaction(cluster, "committed", 1).await;
+        let mut aborted = begin_transaction(cluster, "aborted", 2).await;
         cluster.simulation.sleep(Duration::from_secs(120)).await;
         // This one stays open, which keeps the segments with the markers out of the bucket.
-        let (producer_id, _) = begin(cluster, "open", 3).await.identity();
+        let (producer_id, _) = begin_transaction(cluster, "open", 3).await.identity();
         committed.commit().await.expect("it commits");
         aborted.abort().await.expect("it aborts");
         cluster.simulation.sleep(Duration::from_secs(240)).await;
@@ -50,7 +54,7 @@ fn a_restore_keeps_outcomes_although_the_markers_were_never_uploaded() {
         }
         cluster.set("klamm.tier.restore", "true");
         NODES.into_iter().for_each(|id| cluster.start(id));
-        cluster.settle().await;
+        cluster.wait_until_ready().await;
         cluster.simulation.sleep(Duration::from_secs(30)).await;
         for (group, offset) in [("committed", Some(1)), ("aborted", None), ("open", None)] {
             assert_eq!(
@@ -58,7 +62,7 @@ fn a_restore_keeps_outcomes_although_the_markers_were_never_uploaded() {
                 offset
             );
         }
-        begin(cluster, "open", 4).await.commit().await.expect("it commits");
+        begin_transaction(cluster, "open", 4).await.commit().await.expect("it commits");
         let records = read(cluster, 0).await;
         assert!(records.iter().map(|it| it.offset).eq([0, 2]), "{records:?}");
     });

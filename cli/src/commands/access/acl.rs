@@ -216,9 +216,9 @@ impl Change {
         Ok(acls.into_iter().collect())
     }
 
-    fn report(&self, acls: &[Acl], done: &str, planned: &str) -> Result<(), Failure> {
-        let verb = if self.dry_run { planned } else { done };
-        output::note(format_args!("{verb} {}", output::counted(acls.len(), "ACL")));
+    fn report(&self, acls: &[Acl], verb_applied: &str, verb_dry_run: &str) -> Result<(), Failure> {
+        let verb = if self.dry_run { verb_dry_run } else { verb_applied };
+        output::note(format_args!("{verb} {}", output::pluralize(acls.len(), "ACL")));
         print(acls, self.output)
     }
 }

@@ -151,7 +151,7 @@ pub(crate) fn run(args: &QuotaArgs) -> Result<(), Failure> {
                 admin.alter_quotas(&entity, &changes).await?;
                 output::line(format_args!(
                     "set {} for {}",
-                    output::counted(changes.len(), "quota"),
+                    output::pluralize(changes.len(), "quota"),
                     describe(&entity)
                 ))
             }
@@ -169,7 +169,7 @@ pub(crate) fn run(args: &QuotaArgs) -> Result<(), Failure> {
                 admin.alter_quotas(&entity, &changes).await?;
                 output::line(format_args!(
                     "deleted {} of {}",
-                    output::counted(changes.len(), "quota"),
+                    output::pluralize(changes.len(), "quota"),
                     describe(&entity)
                 ))
             }

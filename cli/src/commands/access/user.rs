@@ -143,7 +143,7 @@ impl CredentialArgs {
     fn password(&self) -> Result<String, Failure> {
         const HINT: &str = "use --password-file or --generate";
         if self.generate {
-            return Ok(scram::nonce(&*session::world().dice));
+            return Ok(scram::nonce(&*session::world().rng));
         }
         if let Some(path) = &self.password_file {
             return password::read(path);
@@ -170,7 +170,7 @@ impl CredentialArgs {
         }
         for (hash, iterations) in mechanisms {
             let iterations = self.iterations.unwrap_or(iterations);
-            let salt = scram::nonce(&*session::world().dice);
+            let salt = scram::nonce(&*session::world().rng);
             let credential = NewCredential {
                 user: &self.name,
                 hash,

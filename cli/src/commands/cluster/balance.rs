@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use client::Admin;
-use client::admin::{BalancePlan, PlannedChange, PlannedShare};
+use client::admin::{BalancePlan, PlannedChange, PlannedLoad};
 use serde::Serialize;
 
 use crate::failure::Failure;
@@ -12,7 +12,7 @@ use crate::output::{self, Format, FormatParser, Table};
 use crate::session;
 
 /// How often it is asked how far it is: a plan is made anew each time.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Show or apply a plan that evens out load across brokers.
 #[derive(Debug, clap::Args)]
@@ -42,11 +42,12 @@ pub(super) struct BalanceArgs {
 #[serde(rename_all = "camelCase")]
 struct Plan {
     running: bool,
-    hold: Option<String>,
+    #[serde(rename = "hold")]
+    paused_reason: Option<String>,
     moving: i32,
     moves: Vec<Change>,
     leaders: Vec<Change>,
-    brokers: Vec<Share>,
+    brokers: Vec<BrokerLoad>,
 }
 
 #[derive(Debug, Serialize)]
@@ -60,7 +61,7 @@ struct Change {
 
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Share {
+struct BrokerLoad {
     broker: i32,
     replicas: (i32, i32),
     bytes: (i64, i64),
@@ -74,9 +75,9 @@ impl From<PlannedChange> for Change {
     }
 }
 
-impl From<PlannedShare> for Share {
-    fn from(share: PlannedShare) -> Self {
-        let PlannedShare { broker, replicas, bytes, preferred } = share;
+impl From<PlannedLoad> for BrokerLoad {
+    fn from(load: PlannedLoad) -> Self {
+        let PlannedLoad { broker, replicas, bytes, preferred } = load;
         Self { broker, replicas, bytes, preferred }
     }
 }
@@ -85,11 +86,11 @@ impl From<BalancePlan> for Plan {
     fn from(plan: BalancePlan) -> Self {
         Self {
             running: plan.is_running,
-            hold: plan.hold,
+            paused_reason: plan.paused_reason,
             moving: plan.moving,
             moves: plan.moves.into_iter().map(Change::from).collect(),
             leaders: plan.leaders.into_iter().map(Change::from).collect(),
-            brokers: plan.shares.into_iter().map(Share::from).collect(),
+            brokers: plan.loads.into_iter().map(BrokerLoad::from).collect(),
         }
     }
 }
@@ -103,10 +104,10 @@ pub(super) fn run(args: &BalanceArgs) -> Result<(), Failure> {
         }
         let plan =
             if args.apply { admin.balance(true).await? } else { admin.balance_plan().await? };
-        let left = plan.left();
+        let remaining = plan.remaining();
         show(plan, args.output)?;
         match args.apply {
-            true => wait(&admin, args, left).await,
+            true => wait(&admin, args, remaining).await,
             false => Ok(()),
         }
     })
@@ -118,13 +119,18 @@ fn show(plan: BalancePlan, format: Format) -> Result<(), Failure> {
         return output::json(&plan);
     }
     let mut brokers = Table::new(&["BROKER", "REPLICAS", "BYTES", "PREFERRED"]);
-    for Share { broker, replicas, bytes, preferred } in &plan.brokers {
+    for BrokerLoad { broker, replicas, bytes, preferred } in &plan.brokers {
         let bytes = (output::bytes(bytes.0), output::bytes(bytes.1));
-        brokers.row([broker.to_string(), then(replicas), then(&bytes), then(preferred)]);
+        brokers.row([
+            broker.to_string(),
+            format_change(replicas),
+            format_change(&bytes),
+            format_change(preferred),
+        ]);
     }
     brokers.print()?;
-    if let Some(hold) = &plan.hold {
-        output::line(format_args!("\nbalancing is paused: {hold}"))?;
+    if let Some(paused_reason) = &plan.paused_reason {
+        output::line(format_args!("\nbalancing is paused: {paused_reason}"))?;
     }
     if plan.moves.is_empty() && plan.leaders.is_empty() {
         return output::line("\nnothing to do");
@@ -133,26 +139,26 @@ fn show(plan: BalancePlan, format: Format) -> Result<(), Failure> {
     let mut changes = Table::new(&["WHAT", "PARTITION", "FROM", "TO", "BYTES"]);
     let moves = plan.moves.iter().map(|it| ("replica", it, output::bytes(it.bytes)));
     let leaders = plan.leaders.iter().map(|it| ("leader", it, "-".to_owned()));
-    for (what, Change { partition, from, to, .. }, bytes) in moves.chain(leaders) {
-        changes.row([what, partition, &from.to_string(), &to.to_string(), &bytes]);
+    for (kind, Change { partition, from, to, .. }, bytes) in moves.chain(leaders) {
+        changes.row([kind, partition, &from.to_string(), &to.to_string(), &bytes]);
     }
     changes.print()
 }
 
 /// How something is, and how it will be, if that differs.
-fn then<T: PartialEq + std::fmt::Display>((now, then): &(T, T)) -> String {
-    if now == then { now.to_string() } else { format!("{now} -> {then}") }
+fn format_change<T: PartialEq + std::fmt::Display>((current, planned): &(T, T)) -> String {
+    if current == planned { current.to_string() } else { format!("{current} -> {planned}") }
 }
 
-async fn wait(admin: &Admin, args: &BalanceArgs, of: usize) -> Result<(), Failure> {
+async fn wait(admin: &Admin, args: &BalanceArgs, total: usize) -> Result<(), Failure> {
     let clock = &admin.cluster().world().clock;
-    let until = clock.tick() + args.within;
-    let bar = output::progress(of as u64, "replicas and leaders");
+    let deadline = clock.tick() + args.within;
+    let bar = output::progress(total as u64, "replicas and leaders");
     loop {
         let plan = admin.balance_plan().await?;
-        let left = plan.left();
-        bar.set_position(of.saturating_sub(left) as u64);
-        if left == 0 {
+        let remaining = plan.remaining();
+        bar.set_position(total.saturating_sub(remaining) as u64);
+        if remaining == 0 {
             bar.finish_and_clear();
             output::note("balanced");
             return Ok(());
@@ -160,17 +166,17 @@ async fn wait(admin: &Admin, args: &BalanceArgs, of: usize) -> Result<(), Failur
         if !plan.is_running {
             return Err(Failure::new("balancing was stopped by `klamm cluster balance --stop`"));
         }
-        let hold = plan.hold.unwrap_or_default();
-        if clock.tick() >= until {
+        let paused_reason = plan.paused_reason.unwrap_or_default();
+        if clock.tick() >= deadline {
             let failure = Failure::new(format!(
-                "timed out with {left} replica and leader moves remaining: {hold}"
+                "timed out with {remaining} replica and leader moves remaining: {paused_reason}"
             ));
             return Err(failure.hint(
                 "balancing continues in the background; stop it with `klamm cluster balance \
                  --stop`",
             ));
         }
-        bar.set_message(hold);
-        clock.sleep(LOOK_EVERY).await;
+        bar.set_message(paused_reason);
+        clock.sleep(POLL_INTERVAL).await;
     }
 }

@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use client::Admin;
-use client::admin::{BrokerStanding, DrainMode};
+use client::admin::{BrokerDetails, DrainMode};
 
 use crate::failure::Failure;
 use crate::options::{Connect, Wait};
 use crate::{output, session};
 
 /// How often it is asked how far a drain is.
-const LOOK_EVERY: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Move leadership and replicas off a broker.
 #[derive(Debug, clap::Args)]
@@ -57,7 +57,7 @@ pub(super) fn drain(args: &DrainArgs) -> Result<(), Failure> {
     let mode = if args.leadership { DrainMode::Leadership } else { DrainMode::All };
     session::run(async {
         let admin = session::admin(&args.connect)?;
-        admin.drain_broker(id, mode).await.map_err(unknown)?;
+        admin.drain_broker(id, mode).await.map_err(with_unknown_broker_hint)?;
         if !args.wait.is_wanted {
             return output::line(format_args!("draining broker {id}"));
         }
@@ -68,50 +68,50 @@ pub(super) fn drain(args: &DrainArgs) -> Result<(), Failure> {
 
 async fn wait(admin: &Admin, args: &DrainArgs, mode: DrainMode) -> Result<(), Failure> {
     let clock = &admin.cluster().world().clock;
-    let until = clock.tick() + args.wait.within;
-    let left = |found: &BrokerStanding| match mode {
-        DrainMode::All => u64::try_from(found.replicas).unwrap_or(0),
-        DrainMode::Leadership | DrainMode::Nothing => u64::try_from(found.leaders).unwrap_or(0),
+    let deadline = clock.tick() + args.wait.within;
+    let remaining = |details: &BrokerDetails| match mode {
+        DrainMode::All => u64::try_from(details.replicas).unwrap_or(0),
+        DrainMode::Leadership | DrainMode::None => u64::try_from(details.leaders).unwrap_or(0),
     };
-    let first = standing(admin, args.broker).await?;
-    let bar = output::progress(left(&first), "partitions");
+    let initial = describe_broker(admin, args.broker).await?;
+    let bar = output::progress(remaining(&initial), "partitions");
     loop {
-        let found = standing(admin, args.broker).await?;
-        bar.set_position(left(&first).saturating_sub(left(&found)));
-        if found.is_drained {
+        let details = describe_broker(admin, args.broker).await?;
+        bar.set_position(remaining(&initial).saturating_sub(remaining(&details)));
+        if details.is_drained {
             bar.finish_and_clear();
             return Ok(());
         }
-        if found.drain == DrainMode::Nothing {
+        if details.drain == DrainMode::None {
             return Err(Failure::new(
                 "the drain was cancelled by `klamm cluster undrain` or a restart",
             ));
         }
-        if clock.tick() >= until {
-            let why = found.obstacles.join("; ");
+        if clock.tick() >= deadline {
+            let obstacles = details.obstacles.join("; ");
             let failure = Failure::new(format!(
-                "timed out with {} partitions remaining: {why}",
-                left(&found)
+                "timed out with {} partitions remaining: {obstacles}",
+                remaining(&details)
             ));
             return Err(failure.hint(
                 "the drain continues in the background; cancel it with `klamm cluster undrain`",
             ));
         }
-        bar.set_message(found.obstacles.join("; "));
-        clock.sleep(LOOK_EVERY).await;
+        bar.set_message(details.obstacles.join("; "));
+        clock.sleep(POLL_INTERVAL).await;
     }
 }
 
-async fn standing(admin: &Admin, id: i32) -> Result<BrokerStanding, Failure> {
+async fn describe_broker(admin: &Admin, id: i32) -> Result<BrokerDetails, Failure> {
     let brokers = admin.describe_brokers().await?;
-    let found = brokers.into_iter().find(|broker| broker.id == id);
-    found.ok_or_else(|| Failure::new(format!("broker {id} is no longer registered")))
+    let details = brokers.into_iter().find(|broker| broker.id == id);
+    details.ok_or_else(|| Failure::new(format!("broker {id} is no longer registered")))
 }
 
 pub(super) fn undrain(args: &BrokerArgs) -> Result<(), Failure> {
     session::run(async {
         let admin = session::admin(&args.connect)?;
-        admin.drain_broker(args.broker, DrainMode::Nothing).await.map_err(unknown)?;
+        admin.drain_broker(args.broker, DrainMode::None).await.map_err(with_unknown_broker_hint)?;
         output::line(format_args!("broker {} is no longer draining", args.broker))
     })
 }
@@ -119,21 +119,21 @@ pub(super) fn undrain(args: &BrokerArgs) -> Result<(), Failure> {
 pub(super) fn cordon(args: &BrokerArgs, is_cordoned: bool) -> Result<(), Failure> {
     session::run(async {
         let admin = session::admin(&args.connect)?;
-        admin.cordon_broker(args.broker, is_cordoned).await.map_err(unknown)?;
-        let done = if is_cordoned { "cordoned" } else { "uncordoned" };
-        output::line(format_args!("{done} broker {}", args.broker))
+        admin.cordon_broker(args.broker, is_cordoned).await.map_err(with_unknown_broker_hint)?;
+        let verb = if is_cordoned { "cordoned" } else { "uncordoned" };
+        output::line(format_args!("{verb} broker {}", args.broker))
     })
 }
 
 pub(super) fn unregister(args: &UnregisterArgs) -> Result<(), Failure> {
     session::run(async {
         let admin = session::admin(&args.connect)?;
-        admin.forget_broker(args.broker, args.epoch).await.map_err(unknown)?;
+        admin.unregister_broker(args.broker, args.epoch).await.map_err(with_unknown_broker_hint)?;
         output::line(format_args!("unregistered broker {}", args.broker))
     })
 }
 
-fn unknown(error: client::Error) -> Failure {
+fn with_unknown_broker_hint(error: client::Error) -> Failure {
     let is_unknown = error.code() == Some(wire::ErrorCode::BrokerIdNotRegistered);
     let failure = Failure::from(error);
     match is_unknown {

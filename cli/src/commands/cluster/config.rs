@@ -43,22 +43,24 @@ pub(super) fn run(args: &ConfigArgs) -> Result<(), Failure> {
             let changes = config_changes(args.set.clone(), &args.unset)?;
             if !args.unset.is_empty() {
                 let current = admin.describe_configs(&resource, false).await?;
-                for key in args.unset.iter().filter(|it| !current.contains_key(*it)) {
+                for key in args.unset.iter().filter(|setting| !current.contains_key(*setting)) {
                     output::warning(format_args!("{} is not set", output::printable(key)));
                 }
             }
             admin.alter_configs(&resource, &changes, args.dry_run).await?;
-            let done = if args.dry_run { "would be altered" } else { "altered" };
-            return output::line(format_args!("{resource} {done}"));
+            let outcome = if args.dry_run { "would be altered" } else { "altered" };
+            return output::line(format_args!("{resource} {outcome}"));
         }
         let settings = admin.describe_configs(&resource, false).await?.into_values();
         let (mut table, mut rows) = (Table::new(&["NAME", "VALUE", "SOURCE"]), Vec::new());
-        for it in settings.filter(|it| args.all || it.source != ConfigSource::Default) {
-            let source = it.source.to_string();
-            let missing = if it.is_sensitive { "[hidden]" } else { "" };
-            table.row([&*it.name, it.value.as_deref().unwrap_or(missing), &source]);
+        for setting in
+            settings.filter(|setting| args.all || setting.source != ConfigSource::Default)
+        {
+            let source = setting.source.to_string();
+            let missing = if setting.is_sensitive { "[hidden]" } else { "" };
+            table.row([&*setting.name, setting.value.as_deref().unwrap_or(missing), &source]);
             rows.push(json!({
-                "name": it.name, "value": it.value, "source": source, "readOnly": it.is_read_only,
+                "name": setting.name, "value": setting.value, "source": source, "readOnly": setting.is_read_only,
             }));
         }
         if args.output == Format::Json { output::json(&rows) } else { table.print() }

@@ -1,7 +1,7 @@
 //! `klamm cluster features` and `finalize`.
 
 use client::Admin;
-use client::admin::{FeatureFacts, LevelChange};
+use client::admin::{FeatureDescription, UpgradeType};
 use serde::Serialize;
 
 use crate::failure::Failure;
@@ -54,7 +54,8 @@ pub(super) struct FinalizeArgs {
 struct Row {
     feature: String,
     finalized: i16,
-    newest_of_all: Option<i16>,
+    #[serde(rename = "newestOfAll")]
+    max_common_level: Option<i16>,
     brokers: Vec<BrokerRow>,
 }
 
@@ -66,7 +67,7 @@ struct BrokerRow {
     max: Option<i16>,
 }
 
-fn row((feature, facts): (String, FeatureFacts)) -> Row {
+fn row((feature, description): (String, FeatureDescription)) -> Row {
     let broker = |(id, levels): (&i32, &Option<(i16, i16)>)| BrokerRow {
         id: *id,
         min: levels.map(|(min, _)| min),
@@ -74,9 +75,9 @@ fn row((feature, facts): (String, FeatureFacts)) -> Row {
     };
     Row {
         feature,
-        finalized: facts.finalized,
-        newest_of_all: facts.newest_of_all(),
-        brokers: facts.brokers.iter().map(broker).collect(),
+        finalized: description.finalized,
+        max_common_level: description.max_common_level(),
+        brokers: description.brokers.iter().map(broker).collect(),
     }
 }
 
@@ -91,13 +92,14 @@ pub(super) fn features(args: &FeaturesArgs) -> Result<(), Failure> {
         }
         let mut table = Table::new(&["FEATURE", "FINALIZED", "HIGHEST COMMON", "BROKERS"]);
         for row in rows {
-            let newest = row.newest_of_all.map_or("none".to_owned(), |level| level.to_string());
+            let max_common =
+                row.max_common_level.map_or("none".to_owned(), |level| level.to_string());
             let brokers = row.brokers.iter().map(|it| match (it.min, it.max) {
                 (Some(min), Some(max)) => format!("{}: {min} to {max}", it.id),
                 _ => format!("{}: none", it.id),
             });
             let brokers = brokers.collect::<Vec<_>>().join(", ");
-            table.row([row.feature, row.finalized.to_string(), newest, brokers]);
+            table.row([row.feature, row.finalized.to_string(), max_common, brokers]);
         }
         table.print()
     })
@@ -108,8 +110,10 @@ pub(super) fn finalize(args: &FinalizeArgs) -> Result<(), Failure> {
         let admin = session::admin(&args.connect)?;
         finalize_feature(&admin, args.feature.as_deref().unwrap_or(METADATA_VERSION), args).await?;
         if args.feature.is_none() && args.level.is_none() {
-            for (name, facts) in admin.features().await? {
-                if name != METADATA_VERSION && facts.newest_of_all() > Some(facts.finalized) {
+            for (name, description) in admin.features().await? {
+                if name != METADATA_VERSION
+                    && description.max_common_level() > Some(description.finalized)
+                {
                     finalize_feature(&admin, &name, args).await?;
                 }
             }
@@ -123,18 +127,18 @@ async fn finalize_feature(
     feature: &str,
     args: &FinalizeArgs,
 ) -> Result<(), Failure> {
-    let facts = facts(admin, feature).await?;
-    let level = args.level.or_else(|| facts.newest_of_all()).ok_or_else(|| {
+    let description = describe_feature(admin, feature).await?;
+    let level = args.level.or_else(|| description.max_common_level()).ok_or_else(|| {
         Failure::new(format!("no level of {feature} is supported by all brokers"))
             .hint("list the supported levels with `klamm cluster features`")
     })?;
-    let change = match (args.downgrade, args.unsafe_downgrade) {
-        (true, _) => LevelChange::SafeDowngrade,
-        (_, true) => LevelChange::UnsafeDowngrade,
-        (false, false) => LevelChange::Upgrade,
+    let upgrade_type = match (args.downgrade, args.unsafe_downgrade) {
+        (true, _) => UpgradeType::SafeDowngrade,
+        (_, true) => UpgradeType::UnsafeDowngrade,
+        (false, false) => UpgradeType::Upgrade,
     };
-    admin.update_feature(feature, level, change, args.dry_run).await?;
-    let from = facts.finalized;
+    admin.update_feature(feature, level, upgrade_type, args.dry_run).await?;
+    let from = description.finalized;
     output::line(match (args.dry_run, from == level) {
         (_, true) => format!("{feature} is already finalized at level {level}"),
         (true, false) => format!("{feature} would go from level {from} to {level}"),
@@ -142,7 +146,7 @@ async fn finalize_feature(
     })
 }
 
-async fn facts(admin: &Admin, feature: &str) -> Result<FeatureFacts, Failure> {
+async fn describe_feature(admin: &Admin, feature: &str) -> Result<FeatureDescription, Failure> {
     admin.features().await?.remove(feature).ok_or_else(|| {
         Failure::new(format!("no broker supports the feature {feature}"))
             .hint("list the features with `klamm cluster features`")

@@ -65,23 +65,23 @@ pub(super) fn run(args: &LeaseArgs) -> Result<(), Failure> {
         match &args.command {
             None => {}
             Some(LeaseCommand::Acquire(AcquireArgs { broker, holder, ttl })) => {
-                admin.acquire_lease(*broker, holder, *ttl).await.map_err(refused)?;
+                admin.acquire_lease(*broker, holder, *ttl).await.map_err(with_lease_hint)?;
             }
             Some(LeaseCommand::Renew(HolderArgs { broker, holder })) => {
-                admin.renew_lease(*broker, holder).await.map_err(refused)?;
+                admin.renew_lease(*broker, holder).await.map_err(with_lease_hint)?;
             }
             Some(LeaseCommand::Release(HolderArgs { broker, holder })) => {
-                admin.release_lease(*broker, holder).await.map_err(refused)?;
+                admin.release_lease(*broker, holder).await.map_err(with_lease_hint)?;
             }
         }
         show(args, &admin).await
     })
 }
 
-fn refused(error: client::Error) -> Failure {
-    let is_refused = error.code().is_some();
+fn with_lease_hint(error: client::Error) -> Failure {
+    let is_rejected = error.code().is_some();
     let failure = Failure::from(error);
-    match is_refused {
+    match is_rejected {
         true => {
             failure.hint("`klamm cluster lease` shows the current holder and the time remaining")
         }

@@ -36,7 +36,8 @@ pub(super) fn run(args: &LogLevelArgs) -> Result<(), Failure> {
             None => admin.topics(Some(&[])).await?.brokers.into_keys().collect(),
         };
         if !args.levels.is_empty() || !args.unset.is_empty() {
-            let levels = args.levels.iter().map(|it| it.split_once('=').unwrap_or(("root", it)));
+            let levels =
+                args.levels.iter().map(|entry| entry.split_once('=').unwrap_or(("root", entry)));
             let levels = levels.map(|(logger, level)| (logger.to_owned(), level.to_uppercase()));
             let changes = config_changes(levels, &args.unset)?;
             for id in brokers {
@@ -47,10 +48,10 @@ pub(super) fn run(args: &LogLevelArgs) -> Result<(), Failure> {
         }
         let (mut table, mut rows) = (Table::new(&["BROKER", "LOGGER", "LEVEL"]), Vec::new());
         for id in brokers {
-            for (logger, it) in
+            for (logger, entry) in
                 admin.describe_configs(&ConfigResource::BrokerLogger(id), false).await?
             {
-                let level = it.value.unwrap_or_default();
+                let level = entry.value.unwrap_or_default();
                 table.row([&id.to_string(), &logger, &level]);
                 rows.push(json!({ "broker": id, "logger": logger, "level": level }));
             }

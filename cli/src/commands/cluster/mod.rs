@@ -117,9 +117,9 @@ pub(crate) fn run(args: &ClusterArgs) -> Result<(), Failure> {
         ClusterCommand::LogLevel(args) => log_level::run(args),
         ClusterCommand::ValidateConfig(args) => validate_config::run(args),
         ClusterCommand::Recover(args) => recover::run(args),
-        ClusterCommand::Kill(args) => local(args, Action::Kill, "killed"),
-        ClusterCommand::Stop(args) => local(args, Action::Stop, "stopped"),
-        ClusterCommand::Start(args) => local(args, Action::Start, "started"),
+        ClusterCommand::Kill(args) => control_local_broker(args, Action::Kill, "killed"),
+        ClusterCommand::Stop(args) => control_local_broker(args, Action::Stop, "stopped"),
+        ClusterCommand::Start(args) => control_local_broker(args, Action::Start, "started"),
     }
 }
 
@@ -145,13 +145,13 @@ async fn internal_admin(connect: &crate::options::Connect) -> Result<client::Adm
     session::admin(connect)
 }
 
-fn local(args: &LocalArgs, action: Action, done: &str) -> Result<(), Failure> {
+fn control_local_broker(args: &LocalArgs, action: Action, verb: &str) -> Result<(), Failure> {
     let dir = match &args.data_dir {
         Some(dir) => dir.clone(),
-        None => status_file::only_running(&*session::world().disk)?,
+        None => status_file::single_running_dir(&*session::world().disk)?,
     };
     session::run(async {
-        control::ask(&dir, action, args.broker).await?;
-        output::line(format_args!("{done} broker {}", args.broker))
+        control::send(&dir, action, args.broker).await?;
+        output::line(format_args!("{verb} broker {}", args.broker))
     })
 }

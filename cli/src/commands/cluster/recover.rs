@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use broker::{Found, Recovery};
+use broker::{Recovery, RecoveryInfo};
 use serde::Serialize;
 
 use crate::failure::Failure;
@@ -45,22 +45,23 @@ struct Row {
     voters: Vec<i32>,
     brokers: Vec<i32>,
     partitions: usize,
-    partitions_not_whole_here: usize,
+    #[serde(rename = "partitionsNotWholeHere")]
+    partitions_without_local_copy: usize,
 }
 
-impl From<&Found> for Row {
-    fn from(found: &Found) -> Self {
+impl From<&RecoveryInfo> for Row {
+    fn from(info: &RecoveryInfo) -> Self {
         Self {
-            cluster_id: found.cluster_id.clone(),
-            broker: found.node,
-            metadata_offset: found.version,
-            term: found.term,
-            written_ms: found.changed_ms,
-            recoveries: found.recoveries,
-            voters: found.voters.clone(),
-            brokers: found.brokers.iter().map(|(id, _)| *id).collect(),
-            partitions: found.partitions,
-            partitions_not_whole_here: found.not_whole_here,
+            cluster_id: info.cluster_id.clone(),
+            broker: info.node,
+            metadata_offset: info.version,
+            term: info.term,
+            written_ms: info.changed_ms,
+            recoveries: info.recoveries,
+            voters: info.voters.clone(),
+            brokers: info.brokers.iter().map(|(id, _)| *id).collect(),
+            partitions: info.partitions,
+            partitions_without_local_copy: info.without_local_copy,
         }
     }
 }
@@ -68,25 +69,25 @@ impl From<&Found> for Row {
 pub(super) fn run(args: &RecoverArgs) -> Result<(), Failure> {
     let world = session::world();
     let recovery = Recovery::open(&world, &args.data_dir).map_err(Failure::new)?;
-    let found = recovery.found();
+    let info = recovery.info();
     match args.output {
-        Format::Json => output::json(&Row::from(found))?,
-        Format::Text => show(found, world.clock.wall_ms())?,
+        Format::Json => output::json(&Row::from(info))?,
+        Format::Text => show(info, world.clock.wall_ms())?,
     }
-    if found.is_log_damaged {
+    if info.is_log_damaged {
         output::note(
             "warning: the metadata log is damaged. Changes after the offset shown will be lost, and the \
              directories of topics created since will be renamed to *-stray",
         );
     }
-    if !args.accept_data_loss && !is_accepted(found)? {
+    if !args.accept_data_loss && !confirm(info)? {
         return Err(Failure::new("nothing was changed").hint(
             "restore the lost disks if you can; otherwise use --accept-data-loss on the broker \
              with the highest metadata offset",
         ));
     }
-    let node = found.node;
-    recovery.carry_out().map_err(Failure::new)?;
+    let node = info.node;
+    recovery.execute().map_err(Failure::new)?;
     output::note(format_args!(
         "broker {node} is now the only voter; start it first, then the others. The previous \
          metadata is kept in *.before-recovery-* files"
@@ -94,38 +95,38 @@ pub(super) fn run(args: &RecoverArgs) -> Result<(), Failure> {
     Ok(())
 }
 
-fn show(found: &Found, now_ms: i64) -> Result<(), Failure> {
-    let mut table = Table::new(&["CLUSTER", &found.cluster_id]);
-    table.row(["broker".to_owned(), found.node.to_string()]);
-    let offset = format!("{}, in term {}", found.version, found.term);
+fn show(info: &RecoveryInfo, now_ms: i64) -> Result<(), Failure> {
+    let mut table = Table::new(&["CLUSTER", &info.cluster_id]);
+    table.row(["broker".to_owned(), info.node.to_string()]);
+    let offset = format!("{}, in term {}", info.version, info.term);
     table.row(["metadata offset".to_owned(), offset]);
-    let (at, age) = (output::time(found.changed_ms), output::age(now_ms - found.changed_ms));
-    table.row(["last written".to_owned(), format!("{at}, {age} ago")]);
-    table.row(["voters".to_owned(), listed(&found.voters)]);
-    let brokers = found.brokers.iter().map(|(id, is_up)| match is_up {
+    let (time, age) = (output::time(info.changed_ms), output::age(now_ms - info.changed_ms));
+    table.row(["last written".to_owned(), format!("{time}, {age} ago")]);
+    table.row(["voters".to_owned(), join_ids(&info.voters)]);
+    let brokers = info.brokers.iter().map(|(id, is_up)| match is_up {
         true => id.to_string(),
         false => format!("{id} (down)"),
     });
     table.row(["brokers".to_owned(), brokers.collect::<Vec<_>>().join(", ")]);
-    let missing = match found.not_whole_here {
+    let missing = match info.without_local_copy {
         0 => ", all complete on this broker".to_owned(),
         count => format!(", {count} incomplete or missing on this broker"),
     };
-    table.row(["partitions".to_owned(), format!("{}{missing}", found.partitions)]);
-    table.row(["recovered before".to_owned(), format!("{} times", found.recoveries)]);
+    table.row(["partitions".to_owned(), format!("{}{missing}", info.partitions)]);
+    table.row(["recovered before".to_owned(), format!("{} times", info.recoveries)]);
     table.print()
 }
 
-fn listed(ids: &[i32]) -> String {
+fn join_ids(ids: &[i32]) -> String {
     ids.iter().map(i32::to_string).collect::<Vec<_>>().join(", ")
 }
 
 /// Asks a person, if there is one.
-fn is_accepted(found: &Found) -> Result<bool, Failure> {
+fn confirm(info: &RecoveryInfo) -> Result<bool, Failure> {
     let answer = output::prompt(format_args!(
         "\nMetadata changes after offset {} will be lost, and so will records that were only on the \
          lost disks.\nType the cluster id to recover from this broker alone: ",
-        found.version
+        info.version
     ))?;
-    Ok(answer.is_some_and(|answer| answer == found.cluster_id))
+    Ok(answer.is_some_and(|answer| answer == info.cluster_id))
 }

@@ -1,7 +1,7 @@
 //! `klamm cluster status`, `brokers` and `restart-check`.
 
 use client::Admin;
-use client::admin::{BrokerStanding, DrainMode, HarmFacts, HarmKind, LeaseFacts};
+use client::admin::{BrokerDetails, DrainMode, ImpactKind, LeaseDescription, RestartImpact};
 use serde::Serialize;
 
 use crate::failure::Failure;
@@ -65,9 +65,9 @@ pub(super) struct Lease {
     remaining_ms: u128,
 }
 
-impl From<LeaseFacts> for Lease {
-    fn from(lease: LeaseFacts) -> Self {
-        let LeaseFacts { broker, holder, remaining } = lease;
+impl From<LeaseDescription> for Lease {
+    fn from(lease: LeaseDescription) -> Self {
+        let LeaseDescription { broker, holder, remaining } = lease;
         Self { broker, holder, remaining_ms: remaining.as_millis() }
     }
 }
@@ -86,7 +86,7 @@ impl std::fmt::Display for Lease {
 
 pub(super) fn status(args: &StatusArgs) -> Result<(), Failure> {
     session::run(async {
-        let status = gather(&session::admin(&args.connect)?).await?;
+        let status = collect_status(&session::admin(&args.connect)?).await?;
         if args.output == Format::Json {
             return output::json(&status);
         }
@@ -108,7 +108,7 @@ pub(super) fn status(args: &StatusArgs) -> Result<(), Failure> {
     })
 }
 
-async fn gather(admin: &Admin) -> Result<Status, Failure> {
+async fn collect_status(admin: &Admin) -> Result<Status, Failure> {
     let brokers = admin.describe_brokers().await?;
     let metadata = admin.topics(None).await?;
     let partitions = || metadata.topics.values().flat_map(|topic| topic.partitions.values());
@@ -119,7 +119,7 @@ async fn gather(admin: &Admin) -> Result<Status, Failure> {
         partitions: partitions().count(),
         without_leader: partitions().filter(|it| it.leader.is_none()).count(),
         under_replicated: partitions().filter(|it| it.isr.len() < it.replicas.len()).count(),
-        moving: admin.list_moves().await?.len(),
+        moving: admin.list_reassignments().await?.len(),
         lease: admin.lease().await?.map(Lease::from),
         cluster_id: metadata.cluster_id.unwrap_or_default(),
     })
@@ -147,33 +147,33 @@ struct BrokerRow {
     storage_limit_bytes: Option<i64>,
 }
 
-impl From<BrokerStanding> for BrokerRow {
-    fn from(of: BrokerStanding) -> Self {
+impl From<BrokerDetails> for BrokerRow {
+    fn from(broker: BrokerDetails) -> Self {
         Self {
-            in_sync_percent: of.in_sync_percent(),
-            preferred_percent: of.preferred_percent(),
-            id: of.id,
-            epoch: of.epoch,
-            address: of.address,
-            rack: of.rack,
-            state: match (of.is_fenced, of.is_stopping) {
+            in_sync_percent: broker.in_sync_percent(),
+            preferred_percent: broker.preferred_percent(),
+            id: broker.id,
+            epoch: broker.epoch,
+            address: broker.address,
+            rack: broker.rack,
+            state: match (broker.is_fenced, broker.is_stopping) {
                 (true, _) => "down",
                 (false, true) => "stopping",
                 (false, false) => "up",
             },
-            controller: of.is_controller,
-            voter: of.is_voter,
-            cordoned: of.is_cordoned,
-            drain: match of.drain {
-                DrainMode::Nothing => "none",
+            controller: broker.is_controller,
+            voter: broker.is_voter,
+            cordoned: broker.is_cordoned,
+            drain: match broker.drain {
+                DrainMode::None => "none",
                 DrainMode::Leadership => "leadership",
                 DrainMode::All => "all",
             },
-            drained: of.is_drained,
-            obstacles: of.obstacles,
-            leaders: of.leaders,
-            replicas: of.replicas,
-            storage_limit_bytes: of.storage_limit.filter(|limit| *limit > 0),
+            drained: broker.is_drained,
+            obstacles: broker.obstacles,
+            leaders: broker.leaders,
+            replicas: broker.replicas,
+            storage_limit_bytes: broker.storage_limit.filter(|limit| *limit > 0),
         }
     }
 }
@@ -226,68 +226,78 @@ pub(super) fn brokers(args: &BrokersArgs) -> Result<(), Failure> {
 
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Verdict {
+struct RestartCheckOutput {
     ok: bool,
-    harms: Vec<HarmRow>,
+    #[serde(rename = "harms")]
+    impacts: Vec<ImpactRow>,
 }
 
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
-struct HarmRow {
-    what: &'static str,
+struct ImpactRow {
+    #[serde(rename = "what")]
+    description: &'static str,
     accepted: bool,
     partitions: Vec<String>,
 }
 
-fn row(harm: &HarmFacts) -> HarmRow {
-    HarmRow {
-        what: match harm.kind {
-            HarmKind::DataLoss => "on no other disk",
-            HarmKind::Unavailable => "without a leader",
-            HarmKind::UnderMinIsr => "under min.insync.replicas",
-            HarmKind::Quorum => "no majority in the quorum",
-            HarmKind::Unknown => "something that this klamm does not know",
+fn impact_row(impact: &RestartImpact) -> ImpactRow {
+    ImpactRow {
+        description: match impact.kind {
+            ImpactKind::DataLoss => "on no other disk",
+            ImpactKind::Unavailable => "without a leader",
+            ImpactKind::UnderMinIsr => "under min.insync.replicas",
+            ImpactKind::Quorum => "no majority in the quorum",
+            ImpactKind::Unknown => "something that this klamm does not know",
         },
-        accepted: harm.is_accepted,
-        partitions: harm.partitions.iter().map(ToString::to_string).collect(),
+        accepted: impact.is_accepted,
+        partitions: impact.partitions.iter().map(ToString::to_string).collect(),
     }
 }
 
 /// How many partitions are named to a person.
-const NAMED_MAX: usize = 3;
+const MAX_LISTED_PARTITIONS: usize = 3;
 
 pub(super) fn restart_check(args: &RestartCheckArgs) -> Result<(), Failure> {
-    let checked = session::run(async {
+    let result = session::run(async {
         Ok(session::admin(&args.connect)?.restart_check(&args.brokers).await?)
     })?;
-    let verdict = Verdict { ok: checked.is_ok, harms: checked.harms.iter().map(row).collect() };
+    let report = RestartCheckOutput {
+        ok: result.is_ok,
+        impacts: result.impacts.iter().map(impact_row).collect(),
+    };
     match args.output {
-        Format::Json => output::json(&verdict)?,
-        Format::Text if verdict.harms.is_empty() => output::line("safe to restart")?,
+        Format::Json => output::json(&report)?,
+        Format::Text if report.impacts.is_empty() => output::line("safe to restart")?,
         Format::Text => {
             let mut table = Table::new(&["IMPACT", "PARTITIONS", "ACCEPTED"]);
-            for harm in &verdict.harms {
-                table.row([harm.what, &named(&harm.partitions), yes(harm.accepted)]);
+            for impact in &report.impacts {
+                table.row([
+                    impact.description,
+                    &format_partitions(&impact.partitions),
+                    accepted_label(impact.accepted),
+                ]);
             }
             table.print()?;
         }
     }
-    if verdict.ok {
+    if report.ok {
         return Ok(());
     }
     Err(Failure::new("not safe to restart now")
         .hint("wait until `klamm cluster brokers` shows all brokers up and in sync"))
 }
 
-fn yes(is: bool) -> &'static str {
-    if is { "yes: unavoidable in any restart" } else { "no" }
+fn accepted_label(is_accepted: bool) -> &'static str {
+    if is_accepted { "yes: unavoidable in any restart" } else { "no" }
 }
 
-fn named(partitions: &[String]) -> String {
-    let shown = partitions.iter().take(NAMED_MAX).cloned().collect::<Vec<_>>().join(", ");
+fn format_partitions(partitions: &[String]) -> String {
+    let shown =
+        partitions.iter().take(MAX_LISTED_PARTITIONS).cloned().collect::<Vec<_>>().join(", ");
     match partitions.len() {
         0 => "-".to_owned(),
-        count if count <= NAMED_MAX => shown,
+        count if count <= MAX_LISTED_PARTITIONS => shown,
         count => format!("{count}: {shown}, …"),
     }
 }

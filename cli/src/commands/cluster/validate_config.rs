@@ -17,7 +17,7 @@ use crate::{session, user_file};
 pub(super) struct ValidateConfigArgs {
     /// Kind of settings to validate
     #[arg(value_name = "OF")]
-    of: Of,
+    of: ConfigKind,
     /// A setting, for example retention.ms=3600000; may be repeated
     #[arg(short, long, value_name = "KEY=VALUE", value_parser = session::key_value)]
     config: Vec<(String, String)>,
@@ -32,7 +32,7 @@ pub(super) struct ValidateConfigArgs {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-enum Of {
+enum ConfigKind {
     /// Topic settings
     Topic,
     /// Broker settings
@@ -48,24 +48,24 @@ struct Row {
 }
 
 impl From<ConfigProblem> for Row {
-    fn from(found: ConfigProblem) -> Self {
-        Self { key: found.key, problem: found.message, hint: found.hint }
+    fn from(problem: ConfigProblem) -> Self {
+        Self { key: problem.key, problem: problem.message, hint: problem.hint }
     }
 }
 
 pub(super) fn run(args: &ValidateConfigArgs) -> Result<(), Failure> {
     let settings = settings(args)?;
     let find = match args.of {
-        Of::Topic => config::rows::topic::find,
-        Of::Broker => config::rows::broker::find,
+        ConfigKind::Topic => config::rows::topic::find,
+        ConfigKind::Broker => config::rows::broker::find,
     };
     config::ignored::warnings(settings.iter().filter_map(|(key, _)| find(key).ok()))
         .iter()
         .for_each(output::warning);
     let problems: Vec<Row> = session::run(async {
-        let is_topic = args.of == Of::Topic;
-        let found = session::admin(&args.connect)?.validate_config(is_topic, &settings).await?;
-        Ok(found.into_iter().map(Row::from).collect())
+        let is_topic = args.of == ConfigKind::Topic;
+        let problems = session::admin(&args.connect)?.validate_config(is_topic, &settings).await?;
+        Ok(problems.into_iter().map(Row::from).collect())
     })?;
     match args.output {
         Format::Json => output::json(&problems)?,
@@ -87,10 +87,10 @@ pub(super) fn run(args: &ValidateConfigArgs) -> Result<(), Failure> {
 fn settings(args: &ValidateConfigArgs) -> Result<Vec<(String, String)>, Failure> {
     let mut settings = config::Properties::new();
     if let Some(path) = &args.file {
-        let named =
+        let with_path =
             |error: &dyn std::fmt::Display| Failure::new(format!("{}: {error}", path.display()));
         let text = user_file::properties(path).map_err(Failure::new)?;
-        settings = config::properties::parse(&text).map_err(|error| named(&error))?;
+        settings = config::properties::parse(&text).map_err(|error| with_path(&error))?;
     }
     settings.extend(args.config.iter().cloned());
     if settings.is_empty() {

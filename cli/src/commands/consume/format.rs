@@ -46,11 +46,11 @@ pub(crate) fn parse(text: &str) -> Result<RecordFormat, String> {
                     literal.push(b'%');
                     continue;
                 }
-                Some(letter) => by_letter(letter)?,
+                Some(letter) => placeholder(letter)?,
                 None => return Err("the format ends with an incomplete % placeholder".to_owned()),
             },
             b'\\' => {
-                literal.push(escaped(&mut bytes)?);
+                literal.push(parse_escape(&mut bytes)?);
                 continue;
             }
             other => {
@@ -69,7 +69,7 @@ pub(crate) fn parse(text: &str) -> Result<RecordFormat, String> {
     Ok(RecordFormat(parts))
 }
 
-fn by_letter(letter: u8) -> Result<Part, String> {
+fn placeholder(letter: u8) -> Result<Part, String> {
     Ok(match letter {
         b's' => Part::Value,
         b'S' => Part::ValueLength,
@@ -90,7 +90,7 @@ fn by_letter(letter: u8) -> Result<Part, String> {
 }
 
 /// The byte after a backslash; also used for delimiters on the command line.
-fn escaped(bytes: &mut impl Iterator<Item = u8>) -> Result<u8, String> {
+fn parse_escape(bytes: &mut impl Iterator<Item = u8>) -> Result<u8, String> {
     match bytes.next() {
         Some(b'n') => Ok(b'\n'),
         Some(b't') => Ok(b'\t'),
@@ -116,7 +116,7 @@ pub(crate) fn delimiter(text: &str) -> Result<Vec<u8>, String> {
     let mut delimiter = Vec::new();
     let mut bytes = text.bytes();
     while let Some(byte) = bytes.next() {
-        delimiter.push(if byte == b'\\' { escaped(&mut bytes)? } else { byte });
+        delimiter.push(if byte == b'\\' { parse_escape(&mut bytes)? } else { byte });
     }
     if delimiter.is_empty() {
         Err("the delimiter must not be empty".to_owned())
@@ -148,8 +148,8 @@ impl RecordFormat {
 }
 
 fn write_headers(record: &ConsumedRecord, out: &mut impl Write) -> io::Result<()> {
-    for (at, (name, value)) in record.headers.iter().enumerate() {
-        if at > 0 {
+    for (index, (name, value)) in record.headers.iter().enumerate() {
+        if index > 0 {
             out.write_all(b",")?;
         }
         out.write_all(name)?;
@@ -237,33 +237,33 @@ mod tests {
         }
     }
 
-    fn written(format: &str, record: &ConsumedRecord) -> String {
+    fn render(format: &str, record: &ConsumedRecord) -> String {
         let mut out = Vec::new();
         parse(format).unwrap().write(record, &mut out).unwrap();
         String::from_utf8(out).unwrap()
     }
 
     #[test]
-    fn kcats_formats_are_understood() {
-        assert_eq!(written("%k\\t%s\\n", &record()), "k1\tv1\n");
+    fn kcat_format_strings_are_supported() {
+        assert_eq!(render("%k\\t%s\\n", &record()), "k1\tv1\n");
         assert_eq!(
-            written("%t[%p]@%o %T %K/%S %h 100%%\\x21", &record()),
+            render("%t[%p]@%o %T %K/%S %h 100%%\\x21", &record()),
             "orders[3]@42 1700000000000 2/2 a=b,n=NULL 100%!"
         );
         let tombstone = ConsumedRecord { value: None, ..record() };
-        assert_eq!(written("%s|%S", &tombstone), "|-1");
+        assert_eq!(render("%s|%S", &tombstone), "|-1");
         for bad in ["%", "%q", "\\", "\\q", "\\x1"] {
             assert!(parse(bad).is_err(), "{bad}");
         }
     }
 
     #[test]
-    fn json_keeps_null_text_and_bytes_apart() {
-        let mut all = record();
-        all.key = None;
-        all.value = Some(Bytes::from_static(&[0xff, 0xfe]));
+    fn json_distinguishes_null_text_and_binary() {
+        let mut binary = record();
+        binary.key = None;
+        binary.value = Some(Bytes::from_static(&[0xff, 0xfe]));
         let mut out = Vec::new();
-        write_json(&all, &mut out).unwrap();
+        write_json(&binary, &mut out).unwrap();
         assert_eq!(
             String::from_utf8(out).unwrap(),
             "{\"topic\":\"orders\",\"partition\":3,\"offset\":42,\"timestamp\":1700000000000,\

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, BufWriter, IsTerminal, Write};
 
-use client::admin::OffsetAt;
-use client::membership::PARTITIONS_EVERY;
+use client::admin::OffsetSpec;
+use client::membership::PARTITION_REFRESH_INTERVAL;
 use client::{
     Admin, Cluster, ConsumedRecord, Consumer, ConsumerOptions, GroupConsumer, GroupOptions,
     Isolation, TopicPartition,
@@ -86,61 +86,61 @@ pub(crate) fn run(args: &ConsumeArgs) -> Result<(), Failure> {
         let cluster = session::cluster(&args.connect)?;
         let topics = &select::names(&Admin::new(cluster.clone()), &args.topics, args.regex).await?;
         let mut printer = Printer::new(args, &cluster);
-        let consumed = match &args.group {
+        let result = match &args.group {
             Some(group) if args.worker.queue => {
                 Box::pin(worker::run(args, topics, cluster, group, &mut printer)).await
             }
-            Some(group) => as_member(args, topics, cluster, group, &mut printer).await,
-            None => alone(args, topics, cluster, &mut printer).await,
+            Some(group) => consume_in_group(args, topics, cluster, group, &mut printer).await,
+            None => consume_assigned(args, topics, cluster, &mut printer).await,
         };
-        let written = printer.finish();
-        consumed.and(written)
+        let flushed = printer.finish();
+        result.and(flushed)
     })
 }
 
-fn reading(args: &ConsumeArgs) -> ConsumerOptions {
+fn consumer_options(args: &ConsumeArgs) -> ConsumerOptions {
     let isolation = if args.uncommitted { Isolation::Uncommitted } else { Isolation::Committed };
-    let on_out_of_range = args.group.is_some().then_some(OffsetAt::Earliest);
+    let on_out_of_range = args.group.is_some().then_some(OffsetSpec::Earliest);
     let rack = args.rack.clone();
     ConsumerOptions { isolation, on_out_of_range, rack, ..Default::default() }
 }
 
-async fn alone(
+async fn consume_assigned(
     args: &ConsumeArgs,
     topics: &[String],
     cluster: Cluster,
     printer: &mut Printer,
 ) -> Result<(), Failure> {
     let admin = Admin::new(cluster.clone());
-    let reading = reading(args);
+    let read_options = consumer_options(args);
     let is_bounded = args.exit_at_end || args.until.is_some();
     let default = if is_bounded { Start::Beginning } else { Start::End };
     let from = args.from.unwrap_or(default);
     let mut offsets = BTreeMap::new();
     for topic in topics {
-        let of = start::partitions(&admin, topic, &args.partition).await?;
-        offsets.extend(start::resolve(&admin, from, &of, reading.isolation).await?);
+        let partitions = start::partitions(&admin, topic, &args.partition).await?;
+        offsets.extend(start::resolve(&admin, from, &partitions, read_options.isolation).await?);
     }
-    let all = offsets.keys().cloned().collect();
-    let ends = ends(&admin, args, &all, reading.isolation).await?;
+    let all_partitions = offsets.keys().cloned().collect();
+    let ends = ends(&admin, args, &all_partitions, read_options.isolation).await?;
     if is_at_end(&offsets, ends.as_ref()) {
         return Ok(());
     }
     let clock = cluster.world().clock.clone();
-    let mut consumer = Consumer::new(cluster, reading);
+    let mut consumer = Consumer::new(cluster, read_options);
     consumer.assign(offsets);
     // Whoever named partitions, or wants what there was, wants no others.
-    let wants_new = args.partition.is_empty() && !is_bounded;
-    let mut look_at = clock.tick() + PARTITIONS_EVERY;
+    let follows_new_partitions = args.partition.is_empty() && !is_bounded;
+    let mut next_refresh_at = clock.tick() + PARTITION_REFRESH_INTERVAL;
     let work = async {
         loop {
             for record in consumer.poll().await? {
                 let partition = TopicPartition::new(&record.topic, record.partition);
-                let is_new = ends.as_ref().is_some_and(|ends| {
+                let is_past_end = ends.as_ref().is_some_and(|ends| {
                     ends.get(&partition).is_some_and(|end| record.offset >= *end)
                 });
                 // What came after we began does not count as what was there.
-                if !is_new && printer.print(&record).await? {
+                if !is_past_end && printer.print(&record).await? {
                     return Ok(());
                 }
             }
@@ -148,16 +148,16 @@ async fn alone(
             if is_at_end(&consumer.positions(), ends.as_ref()) {
                 return Ok(());
             }
-            if wants_new && clock.tick() >= look_at {
-                look_at = clock.tick() + PARTITIONS_EVERY;
+            if follows_new_partitions && clock.tick() >= next_refresh_at {
+                next_refresh_at = clock.tick() + PARTITION_REFRESH_INTERVAL;
                 add_partitions(&admin, args, topics, &mut consumer).await?;
             }
         }
     };
     tokio::select! {
         biased;
-        stopped = session::stop_asked() => stopped,
-        done = work => done,
+        stopped = session::shutdown_signal() => stopped,
+        result = work => result,
     }
 }
 
@@ -169,15 +169,16 @@ async fn add_partitions(
     consumer: &mut Consumer,
 ) -> Result<(), Failure> {
     let known = consumer.positions();
-    let mut new = BTreeSet::new();
+    let mut added = BTreeSet::new();
     for topic in topics {
-        new.extend(start::partitions(admin, topic, &[]).await?);
+        added.extend(start::partitions(admin, topic, &[]).await?);
     }
-    new.retain(|partition| !known.contains_key(partition));
-    if new.is_empty() {
+    added.retain(|partition| !known.contains_key(partition));
+    if added.is_empty() {
         return Ok(());
     }
-    let offsets = start::resolve(admin, Start::Beginning, &new, reading(args).isolation).await?;
+    let offsets =
+        start::resolve(admin, Start::Beginning, &added, consumer_options(args).isolation).await?;
     for (partition, offset) in offsets {
         consumer.seek(partition, offset);
     }
@@ -188,15 +189,15 @@ async fn add_partitions(
 async fn ends(
     admin: &Admin,
     args: &ConsumeArgs,
-    of: &BTreeSet<TopicPartition>,
+    partitions: &BTreeSet<TopicPartition>,
     isolation: Isolation,
 ) -> Result<Option<BTreeMap<TopicPartition, i64>>, Failure> {
     if !args.exit_at_end && args.until.is_none() {
         return Ok(None);
     }
-    let mut ends = admin.offsets_or_end(OffsetAt::Latest, of, isolation).await?;
+    let mut ends = admin.offsets_or_end(OffsetSpec::Latest, partitions, isolation).await?;
     if let Some(until) = args.until {
-        for (partition, limit) in start::resolve(admin, until, of, isolation).await? {
+        for (partition, limit) in start::resolve(admin, until, partitions, isolation).await? {
             ends.entry(partition).and_modify(|end| *end = limit.min(*end));
         }
     }
@@ -205,15 +206,17 @@ async fn ends(
 
 /// Whether all that was there is read of the partitions that stand at `at`. Who has none has nothing to read.
 fn is_at_end(
-    at: &BTreeMap<TopicPartition, i64>,
+    positions: &BTreeMap<TopicPartition, i64>,
     ends: Option<&BTreeMap<TopicPartition, i64>>,
 ) -> bool {
     ends.is_some_and(|ends| {
-        at.iter().all(|(partition, at)| ends.get(partition).is_none_or(|end| at >= end))
+        positions
+            .iter()
+            .all(|(partition, positions)| ends.get(partition).is_none_or(|end| positions >= end))
     })
 }
 
-async fn as_member(
+async fn consume_in_group(
     args: &ConsumeArgs,
     topics: &[String],
     cluster: Cluster,
@@ -222,36 +225,36 @@ async fn as_member(
 ) -> Result<(), Failure> {
     let mut options = GroupOptions::new(group, topics.to_vec());
     options.start = match args.from {
-        None | Some(Start::Beginning) => OffsetAt::Earliest,
-        Some(Start::End) => OffsetAt::Latest,
+        None | Some(Start::Beginning) => OffsetSpec::Earliest,
+        Some(Start::End) => OffsetSpec::Latest,
         Some(Start::Offset(_) | Start::Last(_) | Start::Time(_) | Start::Ago(_)) => {
             return Err(Failure::usage("with --group, --from must be beginning or end")
                 .hint("`klamm group reset` moves a group to an offset or a time"));
         }
     };
     let admin = Admin::new(cluster.clone());
-    let reading = reading(args);
-    let mut all = BTreeSet::new();
+    let read_options = consumer_options(args);
+    let mut all_partitions = BTreeSet::new();
     for topic in topics {
-        all.extend(start::partitions(&admin, topic, &[]).await?);
+        all_partitions.extend(start::partitions(&admin, topic, &[]).await?);
     }
-    let ends = ends(&admin, args, &all, reading.isolation).await?;
-    let mut member = GroupConsumer::new(cluster, options, reading);
+    let ends = ends(&admin, args, &all_partitions, read_options.isolation).await?;
+    let mut member = GroupConsumer::new(cluster, options, read_options);
     let mut unprinted = Unprinted::new();
-    let worked = {
-        let work = work_as_member(&mut member, ends.as_ref(), printer, &mut unprinted);
+    let result = {
+        let work = poll_group(&mut member, ends.as_ref(), printer, &mut unprinted);
         tokio::select! {
             biased;
-            stopped = session::stop_asked() => stopped,
-            done = work => done,
+            stopped = session::shutdown_signal() => stopped,
+            result = work => result,
         }
     };
     // Records that were fetched and not printed are not committed: the next member gets them.
     for (partition, offset) in unprinted {
         member.seek(partition, offset);
     }
-    let left = member.leave().await.map_err(Failure::from);
-    worked.and(left)
+    let leave_result = member.leave().await.map_err(Failure::from);
+    result.and(leave_result)
 }
 
 /// The first record of each partition that was fetched and is not where the output goes.
@@ -259,7 +262,7 @@ type Unprinted = BTreeMap<TopicPartition, i64>;
 
 /// Prints what the member gets; with `ends`, until it has read what was there. What came since and was fetched with it is
 /// printed as well, since it is committed.
-async fn work_as_member(
+async fn poll_group(
     member: &mut GroupConsumer,
     ends: Option<&BTreeMap<TopicPartition, i64>>,
     printer: &mut Printer,
@@ -267,19 +270,20 @@ async fn work_as_member(
 ) -> Result<(), Failure> {
     loop {
         let records = member.poll().await?;
-        let mut behind = Unprinted::new();
+        let mut next_offsets = Unprinted::new();
         for record in records.iter().rev() {
             // The last entry to be put in is the first record of each partition.
-            behind.insert(TopicPartition::new(&record.topic, record.partition), record.offset);
+            next_offsets
+                .insert(TopicPartition::new(&record.topic, record.partition), record.offset);
         }
-        unprinted.clone_from(&behind);
+        unprinted.clone_from(&next_offsets);
         for record in &records {
-            let is_enough = printer.print(record).await?;
+            let is_last = printer.print(record).await?;
             let partition = TopicPartition::new(&record.topic, record.partition);
-            behind.insert(partition, record.offset + 1);
-            if is_enough {
+            next_offsets.insert(partition, record.offset + 1);
+            if is_last {
                 printer.flush()?;
-                *unprinted = behind;
+                *unprinted = next_offsets;
                 return Ok(());
             }
         }
@@ -354,21 +358,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_has_read_what_was_there_is_done_whatever_others_have_to_read() {
-        let of = |all: &[(i32, i64)]| -> BTreeMap<TopicPartition, i64> {
-            all.iter().map(|(index, at)| (TopicPartition::new("orders", *index), *at)).collect()
+    fn member_is_at_end_once_its_own_partitions_are_read() {
+        let offsets = |entries: &[(i32, i64)]| -> BTreeMap<TopicPartition, i64> {
+            entries
+                .iter()
+                .map(|(index, position)| (TopicPartition::new("orders", *index), *position))
+                .collect()
         };
-        let ends = of(&[(0, 5), (1, 9)]);
-        for (at, is_done) in [
-            (of(&[(0, 4)]), false),
-            (of(&[(0, 5)]), true),
-            (of(&[(0, 7)]), true),
-            (of(&[(0, 7), (1, 8)]), false),
-            (of(&[(2, 0)]), true),
-            (of(&[]), true),
+        let ends = offsets(&[(0, 5), (1, 9)]);
+        for (position, is_done) in [
+            (offsets(&[(0, 4)]), false),
+            (offsets(&[(0, 5)]), true),
+            (offsets(&[(0, 7)]), true),
+            (offsets(&[(0, 7), (1, 8)]), false),
+            (offsets(&[(2, 0)]), true),
+            (offsets(&[]), true),
         ] {
-            assert_eq!(is_at_end(&at, Some(&ends)), is_done, "{at:?}");
-            assert!(!is_at_end(&at, None), "it reads until it is told to stop");
+            assert_eq!(is_at_end(&position, Some(&ends)), is_done, "{position:?}");
+            assert!(!is_at_end(&position, None), "it reads until it is told to stop");
         }
     }
 }

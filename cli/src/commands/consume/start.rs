@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use client::admin::OffsetAt;
+use client::admin::OffsetSpec;
 use client::{Admin, Isolation, TopicPartition};
 
 use crate::failure::Failure;
@@ -47,7 +47,7 @@ pub(crate) fn parse(text: &str) -> Result<Start, String> {
     }
     let number = |text: &str| text.parse::<i64>().ok().filter(|number| *number >= 0);
     let start = match text.strip_prefix('-') {
-        Some(back) => number(back).map(Start::Last),
+        Some(count) => number(count).map(Start::Last),
         None => number(text).map(Start::Offset),
     };
     start.ok_or_else(|| {
@@ -76,13 +76,14 @@ pub(crate) async fn partitions(
     topic: &str,
     only: &[i32],
 ) -> Result<BTreeSet<TopicPartition>, Failure> {
-    let found = crate::commands::topic::select::find(admin, topic).await?;
-    if let Some(missing) = only.iter().find(|index| !found.partitions.contains_key(*index)) {
-        let last = found.partitions.len().saturating_sub(1);
+    let metadata = crate::commands::topic::select::find(admin, topic).await?;
+    if let Some(missing) = only.iter().find(|index| !metadata.partitions.contains_key(*index)) {
+        let last = metadata.partitions.len().saturating_sub(1);
         return Err(Failure::new(format!("topic {topic} has no partition {missing}"))
             .hint(format!("its partitions are 0 to {last}")));
     }
-    let indexes = found.partitions.keys().filter(|index| only.is_empty() || only.contains(index));
+    let indexes =
+        metadata.partitions.keys().filter(|index| only.is_empty() || only.contains(index));
     Ok(indexes.map(|index| TopicPartition::new(topic, *index)).collect())
 }
 
@@ -90,26 +91,30 @@ pub(crate) async fn partitions(
 pub(crate) async fn resolve(
     admin: &Admin,
     start: Start,
-    of: &BTreeSet<TopicPartition>,
+    partitions: &BTreeSet<TopicPartition>,
     isolation: Isolation,
 ) -> Result<BTreeMap<TopicPartition, i64>, Failure> {
     Ok(match start {
-        Start::Beginning => admin.offsets_or_end(OffsetAt::Earliest, of, isolation).await?,
-        Start::End => admin.offsets_or_end(OffsetAt::Latest, of, isolation).await?,
-        Start::Time(at) => admin.offsets_or_end(OffsetAt::Time(at), of, isolation).await?,
-        Start::Ago(ms) => {
-            let at = admin.cluster().world().clock.wall_ms().saturating_sub(ms).max(0);
-            admin.offsets_or_end(OffsetAt::Time(at), of, isolation).await?
+        Start::Beginning => {
+            admin.offsets_or_end(OffsetSpec::Earliest, partitions, isolation).await?
         }
-        Start::Offset(offset) => of.iter().map(|p| (p.clone(), offset)).collect(),
+        Start::End => admin.offsets_or_end(OffsetSpec::Latest, partitions, isolation).await?,
+        Start::Time(timestamp) => {
+            admin.offsets_or_end(OffsetSpec::Time(timestamp), partitions, isolation).await?
+        }
+        Start::Ago(ms) => {
+            let timestamp = admin.cluster().world().clock.wall_ms().saturating_sub(ms).max(0);
+            admin.offsets_or_end(OffsetSpec::Time(timestamp), partitions, isolation).await?
+        }
+        Start::Offset(offset) => partitions.iter().map(|p| (p.clone(), offset)).collect(),
         Start::Last(count) => {
-            let starts = admin.offsets_or_end(OffsetAt::Earliest, of, isolation).await?;
-            let ends = admin.offsets_or_end(OffsetAt::Latest, of, isolation).await?;
-            let back = |(partition, end): (TopicPartition, i64)| {
+            let starts = admin.offsets_or_end(OffsetSpec::Earliest, partitions, isolation).await?;
+            let ends = admin.offsets_or_end(OffsetSpec::Latest, partitions, isolation).await?;
+            let last_offset = |(partition, end): (TopicPartition, i64)| {
                 let start = starts.get(&partition).copied().unwrap_or(0);
                 (partition, (end - count).max(start))
             };
-            ends.into_iter().map(back).collect()
+            ends.into_iter().map(last_offset).collect()
         }
     })
 }
@@ -119,7 +124,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_words_of_kcat_and_rpk_are_understood() {
+    fn kcat_and_rpk_start_positions_are_parsed() {
         for (text, start) in [
             ("beginning", Start::Beginning),
             ("start", Start::Beginning),

@@ -55,16 +55,17 @@ pub(super) async fn run(
     for topic in topics {
         partitions.extend(start::partitions(&admin, topic, &[]).await?);
     }
-    let options = ShareOptions { is_strict: true, ..ShareOptions::new(group, topics.to_vec()) };
+    let options =
+        ShareOptions { strict_max_records: true, ..ShareOptions::new(group, topics.to_vec()) };
     let mut worker =
         Worker { args, admin, partitions, member: ShareConsumer::new(cluster, options) };
-    worker.set_start(group).await?;
+    worker.init_start_offsets(group).await?;
     let is_stopping = Cell::new(false);
     // The first signal lets the current record finish.
     let signals = async {
-        session::stop_asked().await?;
+        session::shutdown_signal().await?;
         is_stopping.set(true);
-        session::stop_asked().await
+        session::shutdown_signal().await
     };
     let result = tokio::select! {
         biased;
@@ -84,29 +85,33 @@ struct Worker<'a> {
 
 impl Worker<'_> {
     /// Applies `--from` to the partitions in which the group has no start offset.
-    async fn set_start(&self, group: &str) -> Result<(), Failure> {
+    async fn init_start_offsets(&self, group: &str) -> Result<(), Failure> {
         let Some(from) = self.args.from else { return Ok(()) };
-        let mut new = self.without_start(group).await?;
-        if new.is_empty() {
+        let mut uninitialized = self.uninitialized_partitions(group).await?;
+        if uninitialized.is_empty() {
             return Ok(());
         }
-        let offsets = start::resolve(&self.admin, from, &new, Isolation::Uncommitted).await?;
+        let offsets =
+            start::resolve(&self.admin, from, &uninitialized, Isolation::Uncommitted).await?;
         match self.admin.alter_share_offsets(group, &offsets).await {
             // Another worker was first.
             Err(error) if error.code() == Some(ErrorCode::NonEmptyGroup) => {
-                new = self.without_start(group).await?;
+                uninitialized = self.uninitialized_partitions(group).await?;
             }
             result => return Ok(result?),
         }
-        new.first().map_or(Ok(()), |partition| {
+        uninitialized.first().map_or(Ok(()), |partition| {
             Err(Failure::new(format!("cannot apply --from to {partition}: the group has members"))
                 .hint("omit --from, or set the start with `klamm group reset --fence`"))
         })
     }
 
-    async fn without_start(&self, group: &str) -> Result<BTreeSet<TopicPartition>, Error> {
-        let known = self.admin.share_offsets(group).await?;
-        Ok(self.partitions.iter().filter(|it| !known.contains_key(it)).cloned().collect())
+    async fn uninitialized_partitions(
+        &self,
+        group: &str,
+    ) -> Result<BTreeSet<TopicPartition>, Error> {
+        let offsets = self.admin.share_offsets(group).await?;
+        Ok(self.partitions.iter().filter(|it| !offsets.contains_key(it)).cloned().collect())
     }
 
     async fn work(
@@ -184,7 +189,7 @@ impl Worker<'_> {
                 output::warning(format_args!("{name}: cannot renew the lock: {error}"));
             }
             if self.member.heartbeat().await.is_err() {
-                self.admin.cluster().forget();
+                self.admin.cluster().invalidate_cache();
             }
         };
         let status =

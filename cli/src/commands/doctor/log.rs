@@ -4,7 +4,7 @@ use std::io::{self, BufWriter, Write};
 use std::path::PathBuf;
 
 use diagnostics::shell;
-use storage::dump::{self, Line};
+use storage::dump::{self, DumpEntry};
 use wire::record::TimestampType;
 
 use crate::failure::Failure;
@@ -26,22 +26,23 @@ pub(super) struct LogArgs {
 pub(super) fn run(args: &LogArgs) -> Result<(), Failure> {
     let world = session::world();
     let mut out = BufWriter::new(io::stdout().lock());
-    let (mut wrong, mut has_log) = (0usize, false);
-    let mut written = Ok(());
-    dump::dump(&*world.disk, &args.dir, &mut |line| {
+    let (mut problem_count, mut has_log) = (0usize, false);
+    let mut write_result = Ok(());
+    dump::dump(&*world.disk, &args.dir, &mut |entry| {
         has_log = true;
-        let is_wrong = is_problem(&line);
-        wrong += usize::from(is_wrong);
-        if written.is_ok() && (is_wrong || !args.problems) {
-            written = writeln!(out, "{}", show(&line));
+        let has_problem = is_problem(&entry);
+        problem_count += usize::from(has_problem);
+        if write_result.is_ok() && (has_problem || !args.problems) {
+            write_result = writeln!(out, "{}", format_entry(&entry));
         }
     })
     .map_err(|error| Failure::new(format!("cannot read {error}")).hint(DIRECTORY_HINT))?;
-    written?;
+    write_result?;
     out.flush()?;
     drop(out);
-    if wrong > 0 {
-        let (problems, dir) = (output::counted(wrong, "problem"), args.dir.display().to_string());
+    if problem_count > 0 {
+        let (problems, dir) =
+            (output::pluralize(problem_count, "problem"), args.dir.display().to_string());
         return Err(Failure::new(format!("{problems} in {dir}")).hint(format!(
             "stop the broker and run `klamm repair log {}`, which shows what a repair would discard",
             shell::operand(&dir)
@@ -56,24 +57,24 @@ pub(super) fn run(args: &LogArgs) -> Result<(), Failure> {
     Ok(())
 }
 
-fn is_problem(line: &Line) -> bool {
-    matches!(line, Line::Problem { .. } | Line::Batch { is_valid: false, .. })
+fn is_problem(entry: &DumpEntry) -> bool {
+    matches!(entry, DumpEntry::Problem { .. } | DumpEntry::Batch { is_valid: false, .. })
 }
 
-fn show(line: &Line) -> String {
-    match line {
-        Line::TopicId(id) => format!("topic id {id}"),
-        Line::Epochs(epochs) => {
+fn format_entry(entry: &DumpEntry) -> String {
+    match entry {
+        DumpEntry::TopicId(id) => format!("topic id {id}"),
+        DumpEntry::Epochs(epochs) => {
             let epochs: Vec<_> = epochs
                 .iter()
                 .map(|start| format!("{} from offset {}", start.epoch, start.start))
                 .collect();
             format!("leader epochs: {}", epochs.join(", "))
         }
-        Line::Segment { path, base, size } => {
+        DumpEntry::Segment { path, base, size } => {
             format!("segment {} baseOffset: {base} size: {size}", path.display())
         }
-        Line::Batch { position, header, is_valid, marker } => {
+        DumpEntry::Batch { position, header, is_valid, marker } => {
             let mut text = format!(
                 "baseOffset: {} lastOffset: {} count: {} baseSequence: {} lastSequence: {} \
                  producerId: {} producerEpoch: {} partitionLeaderEpoch: {} isTransactional: {} \
@@ -107,11 +108,13 @@ fn show(line: &Line) -> String {
             }
             text
         }
-        Line::Aborted { producer_id, first_offset, last_offset, last_stable_offset } => format!(
-            "aborted transaction producerId: {producer_id} firstOffset: {first_offset} lastOffset: \
+        DumpEntry::Aborted { producer_id, first_offset, last_offset, last_stable_offset } => {
+            format!(
+                "aborted transaction producerId: {producer_id} firstOffset: {first_offset} lastOffset: \
              {last_offset} lastStableOffset: {last_stable_offset}"
-        ),
-        Line::Producer {
+            )
+        }
+        DumpEntry::Producer {
             snapshot,
             id,
             epoch,
@@ -131,6 +134,6 @@ fn show(line: &Line) -> String {
                 transaction_first_offset.map_or("none".to_owned(), |offset| offset.to_string()),
             )
         }
-        Line::Problem { path, problem } => format!("PROBLEM {}: {problem}", path.display()),
+        DumpEntry::Problem { path, problem } => format!("PROBLEM {}: {problem}", path.display()),
     }
 }

@@ -12,10 +12,10 @@ use diagnostics::facts::Facts;
 use diagnostics::findings::{Finding, Urgency, findings};
 use serde_json::json;
 
+use crate::collect::CollectArgs;
 use crate::commands::report;
 use crate::failure::Failure;
-use crate::look::LookArgs;
-use crate::output::{self, Format, FormatParser, counted};
+use crate::output::{self, Format, FormatParser, pluralize};
 
 mod log;
 
@@ -54,7 +54,7 @@ pub(crate) struct ExamineArgs {
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     pub(crate) ignore: Vec<String>,
     #[command(flatten)]
-    pub(crate) look: LookArgs,
+    pub(crate) look: CollectArgs,
 }
 
 /// Looks, and says what is wrong.
@@ -63,63 +63,69 @@ pub(crate) fn run(args: &DoctorArgs) -> Result<(), Failure> {
         return log::run(args);
     }
     let facts = match &args.report {
-        Some(path) => report::facts_of(path)?,
-        None => args.examine.look.everything()?.0,
+        Some(path) => report::read_facts(path)?,
+        None => args.examine.look.collect_all()?.0,
     };
-    tell(&facts, args.examine.output, &args.examine.ignore)
+    print_findings(&facts, args.examine.output, &args.examine.ignore)
 }
 
 /// Says what is wrong, and fails if anything is.
-pub(crate) fn tell(facts: &Facts, format: Format, ignore: &[String]) -> Result<(), Failure> {
-    let mut found = findings(facts);
-    found.retain(|finding| !ignore.iter().any(|name| name == finding.name));
+pub(crate) fn print_findings(
+    facts: &Facts,
+    format: Format,
+    ignore: &[String],
+) -> Result<(), Failure> {
+    let mut problems = findings(facts);
+    problems.retain(|finding| !ignore.iter().any(|name| name == finding.name));
     // An open listener may be intended, and scripts rely on a healthy cluster exiting with 0.
-    let (notes, found): (Vec<_>, Vec<_>) =
-        found.into_iter().partition(|it| it.name == "listener-unauthenticated");
+    let (notes, problems): (Vec<_>, Vec<_>) =
+        problems.into_iter().partition(|it| it.name == "listener-unauthenticated");
     match format {
         Format::Json => {
-            output::json(&json!({ "findings": found, "notes": notes, "unknown": facts.unknown }))?;
+            output::json(
+                &json!({ "findings": problems, "notes": notes, "unknown": facts.unknown }),
+            )?;
         }
         Format::Text => {
-            output::line(told(facts, &found).trim_end())?;
+            output::line(format_findings(facts, &problems).trim_end())?;
             for note in &notes {
                 output::note(format_args!("{}; {}", note.problem, note.remedy));
             }
             facts.unknown.iter().for_each(|it| output::note(format_args!("could not check {it}")));
         }
     }
-    if found.is_empty() {
-        let is_known = !facts.brokers.is_empty();
-        return if is_known {
+    if problems.is_empty() {
+        let has_brokers = !facts.brokers.is_empty();
+        return if has_brokers {
             Ok(())
         } else {
             Err(Failure::new("the state of the cluster could not be determined"))
         };
     }
-    let urgent = found.iter().filter(|finding| finding.urgency == Urgency::Now).count();
-    let found = counted(found.len(), "finding");
-    Err(Failure::new(format!("{found}, {urgent} urgent")))
+    let urgent = problems.iter().filter(|finding| finding.urgency == Urgency::Now).count();
+    let problems = pluralize(problems.len(), "finding");
+    Err(Failure::new(format!("{problems}, {urgent} urgent")))
 }
 
 /// What is wrong, for people; also kept in a report.
-pub(crate) fn in_words(facts: &Facts) -> String {
-    told(facts, &findings(facts))
+pub(crate) fn findings_text(facts: &Facts) -> String {
+    format_findings(facts, &findings(facts))
 }
 
-fn told(facts: &Facts, found: &[Finding]) -> String {
-    if found.is_empty() {
+fn format_findings(facts: &Facts, problems: &[Finding]) -> String {
+    if problems.is_empty() {
         return match facts.unknown.len() {
             _ if facts.brokers.is_empty() => "no broker could be reached\n".to_owned(),
             0 => "no problems found\n".to_owned(),
             count => format!(
                 "incomplete: {} could not be run; the others passed\n",
-                counted(count, "check")
+                pluralize(count, "check")
             ),
         };
     }
     let line =
         |it: &Finding| format!("{:<8}  {}\n          {}\n", it.urgency, it.problem, it.remedy);
-    found.iter().map(line).collect::<Vec<_>>().join("\n")
+    problems.iter().map(line).collect::<Vec<_>>().join("\n")
 }
 
 #[cfg(test)]
@@ -127,24 +133,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_cluster_of_which_nothing_is_known_is_not_called_healthy() {
-        assert!(tell(&Facts::default(), Format::Text, &[]).is_err());
-        assert_eq!(in_words(&Facts::default()), "no broker could be reached\n");
+    fn unreachable_cluster_is_not_reported_as_healthy() {
+        assert!(print_findings(&Facts::default(), Format::Text, &[]).is_err());
+        assert_eq!(findings_text(&Facts::default()), "no broker could be reached\n");
     }
 
     #[test]
     fn only_a_complete_check_reports_no_problems() {
         let mut facts = Facts { brokers: [(1, Default::default())].into(), ..Facts::default() };
-        assert_eq!(in_words(&facts), "no problems found\n");
-        facts.lack("consumer groups", &"timed out");
-        assert!(in_words(&facts).starts_with("incomplete: 1 check "));
+        assert_eq!(findings_text(&facts), "no problems found\n");
+        facts.record_unknown("consumer groups", &"timed out");
+        assert!(findings_text(&facts).starts_with("incomplete: 1 check "));
     }
 
     #[test]
     fn an_open_listener_does_not_change_the_exit_code() {
         let mut facts = Facts::default();
         facts.brokers.entry(1).or_default().unauthenticated_listeners.extend(["CLIENT".to_owned()]);
-        assert!(in_words(&facts).contains("without authentication"));
-        assert!(tell(&facts, Format::Text, &[]).is_ok());
+        assert!(findings_text(&facts).contains("without authentication"));
+        assert!(print_findings(&facts, Format::Text, &[]).is_ok());
     }
 }

@@ -29,7 +29,7 @@ pub(super) fn run(args: &AlterArgs) -> Result<(), Failure> {
     session::run(async {
         let resource = ConfigResource::Group(args.group.clone());
         session::admin(&args.connect)?.alter_configs(&resource, &changes, args.dry_run).await?;
-        let done = if args.dry_run { "would be altered" } else { "altered" };
-        output::line(format_args!("{} {done}", output::printable(&args.group)))
+        let outcome = if args.dry_run { "would be altered" } else { "altered" };
+        output::line(format_args!("{} {outcome}", output::printable(&args.group)))
     })
 }

@@ -31,11 +31,13 @@ pub(super) fn run(
                 .hint("delete its offsets with `kafka-share-groups --delete-offsets`"));
         }
         let committed = admin.group_offsets(group, kind).await?.into_keys();
-        let of: BTreeSet<_> = committed.filter(|it| topic.contains(&it.topic)).collect();
-        if let Some(missing) = topic.iter().find(|name| of.iter().all(|it| it.topic != **name)) {
+        let partitions: BTreeSet<_> = committed.filter(|it| topic.contains(&it.topic)).collect();
+        if let Some(missing) =
+            topic.iter().find(|name| partitions.iter().all(|it| it.topic != **name))
+        {
             return Err(Failure::new(format!("group {group} has no offsets for topic {missing}")));
         }
-        admin.delete_offsets(group, &of).await?;
-        output::line(format_args!("deleted {}", output::counted(of.len(), "offset")))
+        admin.delete_offsets(group, &partitions).await?;
+        output::line(format_args!("deleted {}", output::pluralize(partitions.len(), "offset")))
     })
 }

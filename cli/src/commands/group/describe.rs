@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use client::admin::{GroupDescription, GroupKind, OffsetAt, ShareOffset};
+use client::admin::{GroupDescription, GroupKind, OffsetSpec, ShareOffset};
 use client::{Admin, Isolation, TopicPartition};
 use serde::Serialize;
 
@@ -48,7 +48,7 @@ impl LagRow {
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Described {
+struct GroupDetails {
     name: String,
     #[serde(rename = "type")]
     kind: &'static str,
@@ -77,20 +77,20 @@ struct MemberRow {
 }
 
 /// The lag of `group` in each partition that it has committed an offset for.
-pub(crate) async fn lag_of(
+pub(crate) async fn group_lag(
     admin: &Admin,
     group: &str,
     kind: GroupKind,
 ) -> Result<Vec<LagRow>, Failure> {
     let committed = admin.group_offsets(group, kind).await?;
-    let of: BTreeSet<TopicPartition> = committed.keys().cloned().collect();
-    let ends = admin.list_offsets(OffsetAt::Latest, &of, Isolation::Uncommitted).await?;
-    let unread = committed
-        .iter()
-        .filter_map(|(at, from)| Some((at.clone(), from.start..ends.get(at)?.offset)));
-    let only_markers = admin.only_markers(unread.collect()).await;
+    let partitions: BTreeSet<TopicPartition> = committed.keys().cloned().collect();
+    let ends = admin.list_offsets(OffsetSpec::Latest, &partitions, Isolation::Uncommitted).await?;
+    let pending_ranges = committed.iter().filter_map(|(partition, offset)| {
+        Some((partition.clone(), offset.start..ends.get(partition)?.offset))
+    });
+    let only_markers = admin.partitions_with_only_markers(pending_ranges.collect()).await;
     let row = |(partition, committed): (TopicPartition, ShareOffset)| {
-        let end = ends.get(&partition).map(|found| found.offset);
+        let end = ends.get(&partition).map(|listed| listed.offset);
         let is_caught_up = only_markers.contains(&partition);
         let row = LagRow::new(partition, committed.start, end);
         LagRow { lag: if is_caught_up { 0 } else { committed.lag.unwrap_or(row.lag) }, ..row }
@@ -101,41 +101,45 @@ pub(crate) async fn lag_of(
 pub(super) fn run(args: &DescribeArgs) -> Result<(), Failure> {
     session::run(async {
         let admin = session::admin(&args.connect)?;
-        let found = admin.describe_group(&args.group).await?.ok_or_else(|| {
+        let description = admin.describe_group(&args.group).await?.ok_or_else(|| {
             Failure::new(format!("group {} does not exist", args.group))
                 .hint("list the groups with `klamm group list`")
         })?;
-        let mut offsets = lag_of(&admin, &args.group, found.kind).await?;
+        let mut offsets = group_lag(&admin, &args.group, description.kind).await?;
         // The members of a share group own no partition.
-        let owners = if found.kind == GroupKind::Share { BTreeMap::new() } else { owners(&found) };
+        let owners = if description.kind == GroupKind::Share {
+            BTreeMap::new()
+        } else {
+            owners(&description)
+        };
         for row in &mut offsets {
             let partition = TopicPartition::new(&row.topic, row.partition);
             row.member = owners.get(&partition).cloned();
         }
-        let mut described = describe(&args.group, found, offsets);
-        if described.kind == GroupKind::Share.name() {
-            described.pending_dead_letters = Some(admin.pending_dead_letters(&args.group).await?);
+        let mut details = describe(&args.group, description, offsets);
+        if details.kind == GroupKind::Share.name() {
+            details.pending_dead_letters = Some(admin.pending_dead_letters(&args.group).await?);
         }
         // Settings need an ACL of their own, and Kafka 3 has none.
         match admin.group_overrides(&args.group).await {
             Err(client::Error::Refused { .. }) => {}
-            config => described.config = config?,
+            config => details.config = config?,
         }
         match args.output {
-            Format::Json => output::json(&described),
-            Format::Text => print(&described),
+            Format::Json => output::json(&details),
+            Format::Text => print(&details),
         }
     })
 }
 
-fn owners(found: &GroupDescription) -> BTreeMap<TopicPartition, String> {
-    let pairs = found.members.iter().flat_map(|member| {
+fn owners(description: &GroupDescription) -> BTreeMap<TopicPartition, String> {
+    let pairs = description.members.iter().flat_map(|member| {
         member.partitions.iter().map(|partition| (partition.clone(), member.id.clone()))
     });
     pairs.collect()
 }
 
-fn describe(name: &str, found: GroupDescription, offsets: Vec<LagRow>) -> Described {
+fn describe(name: &str, description: GroupDescription, offsets: Vec<LagRow>) -> GroupDetails {
     let member = |member: client::admin::MemberDescription| MemberRow {
         id: member.id,
         instance_id: member.instance_id,
@@ -143,51 +147,50 @@ fn describe(name: &str, found: GroupDescription, offsets: Vec<LagRow>) -> Descri
         host: member.host,
         partitions: member.partitions.iter().map(ToString::to_string).collect(),
     };
-    Described {
+    GroupDetails {
         name: name.to_owned(),
-        kind: found.kind.name(),
+        kind: description.kind.name(),
         config: BTreeMap::new(),
         pending_dead_letters: None,
-        state: found.state,
-        protocol_type: found.protocol_type,
-        protocol: found.protocol,
-        coordinator: found.coordinator,
-        members: found.members.into_iter().map(member).collect(),
+        state: description.state,
+        protocol_type: description.protocol_type,
+        protocol: description.protocol,
+        coordinator: description.coordinator,
+        members: description.members.into_iter().map(member).collect(),
         offsets,
     }
 }
 
-fn print(described: &Described) -> Result<(), Failure> {
+fn print(details: &GroupDetails) -> Result<(), Failure> {
     output::line(format_args!(
         "group {}: {}, {} members, coordinator {}, type {}",
-        output::printable(&described.name),
-        described.state,
-        described.members.len(),
-        described.coordinator,
-        described.kind
+        output::printable(&details.name),
+        details.state,
+        details.members.len(),
+        details.coordinator,
+        details.kind
     ))?;
-    for (key, value) in &described.config {
+    for (key, value) in &details.config {
         output::line(format_args!("  {key}={}", output::printable(value)))?;
     }
-    if let Some(count @ 1..) = described.pending_dead_letters {
+    if let Some(count @ 1..) = details.pending_dead_letters {
         output::line(format_args!("  {count} dead letter(s) are not written yet"))?;
     }
-    if !described.members.is_empty() {
+    if !details.members.is_empty() {
         output::line("")?;
         let mut table = Table::new(&["MEMBER", "CLIENT", "HOST", "PARTITIONS"]);
-        for member in &described.members {
+        for member in &details.members {
             let id = member.instance_id.clone().unwrap_or_else(|| member.id.clone());
             let partitions = member.partitions.join(" ");
             table.row([id, member.client_id.clone(), member.host.clone(), partitions]);
         }
         table.print()?;
     }
-    if !described.offsets.is_empty() {
+    if !details.offsets.is_empty() {
         output::line("")?;
-        let position =
-            if described.kind == GroupKind::Share.name() { "START" } else { "COMMITTED" };
+        let position = if details.kind == GroupKind::Share.name() { "START" } else { "COMMITTED" };
         let mut table = Table::new(&["TOPIC", "PARTITION", position, "END", "LAG"]);
-        for row in &described.offsets {
+        for row in &details.offsets {
             table.row([
                 row.topic.clone(),
                 row.partition.to_string(),
@@ -206,7 +209,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_has_read_what_is_lost_is_told_to_be_ahead() {
+    fn lag_is_negative_past_the_log_end() {
         let lag = |end| LagRow::new(TopicPartition::new("orders", 0), 12, end).lag;
         assert_eq!([Some(20), Some(10), None].map(lag), [8, -2, 0]);
     }

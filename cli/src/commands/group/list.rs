@@ -4,7 +4,7 @@ use client::Admin;
 use serde::Serialize;
 use wire::ErrorCode;
 
-use super::lag_of;
+use super::group_lag;
 use crate::failure::Failure;
 use crate::options::Connect;
 use crate::output::{self, Format, FormatParser, Table};
@@ -38,24 +38,27 @@ pub(crate) struct GroupRow {
 pub(crate) async fn gather(admin: &Admin) -> Result<Vec<GroupRow>, Failure> {
     let mut rows = Vec::new();
     for group in admin.list_groups().await? {
-        let described = match admin.describe_group(&group.id).await {
+        let description = match admin.describe_group(&group.id).await {
             Err(error) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) => {
                 output::note(format!("skipped {}", output::printable(&error.to_string())));
                 continue;
             }
-            described => described?,
+            description => description?,
         };
         // It may have gone since it was listed.
-        let Some(described) = described else { continue };
+        let Some(description) = description else { continue };
         // Who is ahead in one partition has no less to read in another.
-        let lag =
-            lag_of(admin, &group.id, described.kind).await?.iter().map(|row| row.lag.max(0)).sum();
+        let lag = group_lag(admin, &group.id, description.kind)
+            .await?
+            .iter()
+            .map(|row| row.lag.max(0))
+            .sum();
         rows.push(GroupRow {
             name: group.id,
-            kind: described.kind.name(),
-            state: described.state,
-            protocol: described.protocol_type,
-            members: described.members.len(),
+            kind: description.kind.name(),
+            state: description.state,
+            protocol: description.protocol_type,
+            members: description.members.len(),
             lag,
             coordinator: group.coordinator,
         });
@@ -98,11 +101,11 @@ pub(super) struct DeleteArgs {
 
 /// Brokers without share groups have none, and Kafka refuses the request for other types of group.
 async fn pending_dead_letters(admin: &Admin, group: &str) -> Result<u64, client::Error> {
-    let none =
+    let not_applicable =
         [ErrorCode::UnsupportedVersion, ErrorCode::GroupIdNotFound, ErrorCode::InvalidGroupId];
     match admin.pending_dead_letters(group).await {
         Err(client::Error::Unsupported { .. }) => Ok(0),
-        Err(error) if error.code().is_some_and(|it| none.contains(&it)) => Ok(0),
+        Err(error) if error.code().is_some_and(|it| not_applicable.contains(&it)) => Ok(0),
         result => result,
     }
 }

@@ -12,7 +12,7 @@ mod describe;
 mod list;
 mod reset;
 
-pub(crate) use describe::lag_of;
+pub(crate) use describe::group_lag;
 pub(crate) use list::{gather, table};
 
 /// List, describe, configure, reset and delete groups of any type.

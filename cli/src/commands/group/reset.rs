@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use client::admin::{GroupKind, GroupReset, OffsetAt};
+use client::admin::{GroupKind, GroupReset, OffsetSpec};
 use client::{Admin, Isolation, TopicPartition};
 use serde::Serialize;
 
@@ -64,7 +64,7 @@ struct Target {
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct MoveRow {
+struct ResetRow {
     topic: String,
     partition: i32,
     from: Option<i64>,
@@ -83,33 +83,35 @@ pub(super) fn run(args: &ResetArgs) -> Result<(), Failure> {
                 .hint("list the groups with `klamm group list`, or use --create"));
         }
         let kind = kind.unwrap_or(GroupKind::Classic);
-        let mut to = clamped(&admin, targets(&admin, args, kind).await?).await?;
+        let mut new_offsets = clamp_to_log(&admin, targets(&admin, args, kind).await?).await?;
         let previous = if args.dry_run {
             let committed = admin.group_offsets(&args.group, kind).await?;
-            let at = |p: &TopicPartition| committed.get(p).map(|committed| committed.start);
-            to.keys().map(|partition| (partition.clone(), at(partition))).collect()
+            let offset = |p: &TopicPartition| committed.get(p).map(|committed| committed.start);
+            new_offsets.keys().map(|partition| (partition.clone(), offset(partition))).collect()
         } else {
             let token = args.token.clone().unwrap_or_else(|| new_token(&admin));
             let (group, fence) = (args.group.clone(), args.fence);
-            let reset = GroupReset { group, token, fence, to: to.clone() };
-            let done = admin.reset_group_offsets(&reset).await?;
-            if done.already_done {
+            let reset = GroupReset { group, token, fence, offsets: new_offsets.clone() };
+            let result = admin.reset_group_offsets(&reset).await?;
+            if result.already_done {
                 output::note("a reset with this token was applied before; no offsets were changed");
                 if let Some(shift) = args.target.shift_by {
                     // That shift began at the offsets of that time.
-                    let from =
-                        done.previous.iter().filter_map(|(it, at)| Some((it.clone(), (*at)?)));
-                    to = clamped(
+                    let from = result
+                        .previous
+                        .iter()
+                        .filter_map(|(it, offset)| Some((it.clone(), (*offset)?)));
+                    new_offsets = clamp_to_log(
                         &admin,
-                        from.map(|(it, at)| (it, at.saturating_add(shift))).collect(),
+                        from.map(|(it, offset)| (it, offset.saturating_add(shift))).collect(),
                     )
                     .await?;
                 }
             }
-            done.previous
+            result.previous
         };
-        let row = |(partition, from): (TopicPartition, Option<i64>)| MoveRow {
-            to: to.get(&partition).copied().unwrap_or(-1),
+        let row = |(partition, from): (TopicPartition, Option<i64>)| ResetRow {
+            to: new_offsets.get(&partition).copied().unwrap_or(-1),
             topic: partition.topic,
             partition: partition.partition,
             from,
@@ -127,9 +129,9 @@ async fn targets(
         Some(other) => (other, super::existing_kind(admin, other).await?),
         None => (&args.group, kind),
     };
-    let of = partitions(admin, args, source, kind).await?;
+    let selected = partitions(admin, args, source, kind).await?;
     if let Some(to) = args.target.to {
-        return start::resolve(admin, to, &of, Isolation::Uncommitted).await;
+        return start::resolve(admin, to, &selected, Isolation::Uncommitted).await;
     }
     let (committed, shift) = (admin.group_offsets(source, kind).await?, args.target.shift_by);
     let target = |partition: TopicPartition| match committed.get(&partition) {
@@ -140,7 +142,7 @@ async fn targets(
                 .hint("select partitions with --topic and --partition"))
         }
     };
-    of.into_iter().map(target).collect()
+    selected.into_iter().map(target).collect()
 }
 
 /// The selected partitions, or all for which `group` has offsets.
@@ -158,35 +160,36 @@ async fn partitions(
         }
         return Ok(committed.into_keys().collect());
     }
-    let mut of = BTreeSet::new();
+    let mut selected = BTreeSet::new();
     for topic in &args.topic {
-        of.extend(start::partitions(admin, topic, &args.partition).await?);
+        selected.extend(start::partitions(admin, topic, &args.partition).await?);
     }
-    Ok(of)
+    Ok(selected)
 }
 
 /// The nearest offsets that are there.
-async fn clamped(
+async fn clamp_to_log(
     admin: &Admin,
-    to: BTreeMap<TopicPartition, i64>,
+    offsets: BTreeMap<TopicPartition, i64>,
 ) -> Result<BTreeMap<TopicPartition, i64>, Failure> {
-    let of: BTreeSet<_> = to.keys().cloned().collect();
-    let starts = admin.list_offsets(OffsetAt::Earliest, &of, Isolation::Uncommitted).await?;
-    let ends = admin.list_offsets(OffsetAt::Latest, &of, Isolation::Uncommitted).await?;
+    let selected: BTreeSet<_> = offsets.keys().cloned().collect();
+    let starts =
+        admin.list_offsets(OffsetSpec::Earliest, &selected, Isolation::Uncommitted).await?;
+    let ends = admin.list_offsets(OffsetSpec::Latest, &selected, Isolation::Uncommitted).await?;
     let clamp = |(partition, offset): (TopicPartition, i64)| {
-        let start = starts.get(&partition).map_or(0, |found| found.offset);
-        let end = ends.get(&partition).map_or(offset, |found| found.offset);
+        let start = starts.get(&partition).map_or(0, |listed| listed.offset);
+        let end = ends.get(&partition).map_or(offset, |listed| listed.offset);
         (partition, offset.clamp(start, end.max(start)))
     };
-    Ok(to.into_iter().map(clamp).collect())
+    Ok(offsets.into_iter().map(clamp).collect())
 }
 
 fn new_token(admin: &Admin) -> String {
     let world = admin.cluster().world();
-    format!("cli-{}-{:016x}", world.clock.wall_ms(), world.dice.next_u64("reset-token"))
+    format!("cli-{}-{:016x}", world.clock.wall_ms(), world.rng.next_u64("reset-token"))
 }
 
-fn show(args: &ResetArgs, rows: &[MoveRow]) -> Result<(), Failure> {
+fn show(args: &ResetArgs, rows: &[ResetRow]) -> Result<(), Failure> {
     if args.output == Format::Json {
         return output::json(&rows);
     }

@@ -1,11 +1,11 @@
 //! Converts a Kafka and its KafkaNodePools to the spec of a Cluster.
 
 use crds::admission::STATEFUL_SET_NAME_MAX;
-use crds::rules::{BUCKET_SETTINGS, OWNED_SETTINGS};
+use crds::rules::{BUCKET_SETTINGS, MANAGED_SETTINGS};
 use serde_json::{Value, json};
 
 use super::source::{Field, Source};
-use super::{listener, unless_empty};
+use super::{listener, null_if_empty};
 
 const EPHEMERAL_SIZE: &str = "10Gi";
 
@@ -23,7 +23,7 @@ pub(super) fn convert(source: &Source, pools: &[&Source], name: &str) -> Result<
     );
     let days = |ca: &str| {
         let days = source.spec().at(ca).take("validityDays");
-        unless_empty(json!({ "certificateValidityDays": days }))
+        null_if_empty(json!({ "certificateValidityDays": days }))
     };
     let security = json!({ "clusterCA": days("clusterCa"), "clientCA": days("clientsCa") });
     let mut spec = json!({
@@ -31,7 +31,7 @@ pub(super) fn convert(source: &Source, pools: &[&Source], name: &str) -> Result<
         "config": kafka.at("config").take_entries(is_supported_setting),
         "authorization": authorization(&kafka.at("authorization")),
         "rack": rack.map(|key| json!({ "topologyKey": key })),
-        "security": unless_empty(security),
+        "security": null_if_empty(security),
     });
     if pools.is_empty() {
         if kafka.at("storage").value.is_null() {
@@ -58,7 +58,8 @@ pub(super) fn convert(source: &Source, pools: &[&Source], name: &str) -> Result<
     for (index, (pool, volume)) in pools.iter().zip(&volumes).enumerate() {
         pool.cluster_ref()?;
         let roles = pool.spec().take("roles");
-        let has = |role: &str| roles.as_array().is_some_and(|all| all.iter().any(|it| it == role));
+        let has =
+            |role: &str| roles.as_array().is_some_and(|roles| roles.iter().any(|it| it == role));
         let roles = match (has("broker"), has("controller")) {
             (true, true) => "Combined",
             (true, false) => "Broker",
@@ -90,23 +91,24 @@ pub(super) fn convert(source: &Source, pools: &[&Source], name: &str) -> Result<
 
 /// The pool's own name if its pods can have it, and otherwise a shortened one that ends in the pool's index.
 fn pool_name(pool: &Source, index: usize, cluster: &str) -> String {
-    let (own, room) = (pool.name(), STATEFUL_SET_NAME_MAX.saturating_sub(cluster.len() + 1));
-    if own.len() <= room
-        && own.starts_with(|it: char| it.is_ascii_lowercase())
-        && !own.contains('.')
+    let (original, max_len) =
+        (pool.name(), STATEFUL_SET_NAME_MAX.saturating_sub(cluster.len() + 1));
+    if original.len() <= max_len
+        && original.starts_with(|it: char| it.is_ascii_lowercase())
+        && !original.contains('.')
     {
-        return own.to_owned();
+        return original.to_owned();
     }
     let suffix = format!("-{index}");
-    let stem = own.trim_start_matches(|it: char| !it.is_ascii_lowercase()).replace('.', "-");
-    let stem: String = stem.chars().take(room.saturating_sub(suffix.len())).collect();
+    let stem = original.trim_start_matches(|it: char| !it.is_ascii_lowercase()).replace('.', "-");
+    let stem: String = stem.chars().take(max_len.saturating_sub(suffix.len())).collect();
     let name = if stem.is_empty() { format!("pool{suffix}") } else { stem + &suffix };
     pool.note_name(format!("not usable in pod names, and changed to {name}"));
     name
 }
 
 fn is_supported_setting(key: &str, value: &str) -> bool {
-    !OWNED_SETTINGS.contains(&key)
+    !MANAGED_SETTINGS.contains(&key)
         && !BUCKET_SETTINGS.contains(&key)
         && config::rows::broker::find(key).is_ok_and(|row| row.check(value).is_ok())
 }
@@ -120,7 +122,7 @@ fn authorization(field: &Field<'_>) -> Value {
     }
     let names = field.at("superUsers").children();
     let names = names.iter().map(|it| format!("User:{}", crds::scalar::to_text(it.take_all())));
-    json!({ "superUsers": unless_empty(names.collect()) })
+    json!({ "superUsers": null_if_empty(names.collect()) })
 }
 
 /// Klamm has one volume per broker. The other volumes of a JBOD are listed as omitted.
@@ -159,7 +161,7 @@ fn template<'a>(pool: &Field<'a>, kafka: &Field<'a>) -> Value {
     let resources =
         json!({ "requests": resources.take("requests"), "limits": resources.take("limits") });
     let mut template = json!({
-        "resources": unless_empty(resources),
+        "resources": null_if_empty(resources),
         "labels": pod.take("metadata.labels"),
         "annotations": pod.take("metadata.annotations"),
         "env": container.take("env"),
@@ -182,5 +184,5 @@ fn template<'a>(pool: &Field<'a>, kafka: &Field<'a>) -> Value {
             template[key] = pod.take(key);
         }
     }
-    unless_empty(template)
+    null_if_empty(template)
 }

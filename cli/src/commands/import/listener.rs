@@ -2,8 +2,8 @@
 
 use serde_json::{Value, json};
 
+use super::null_if_empty;
 use super::source::Field;
-use super::unless_empty;
 
 const TYPES: [(&str, &str); 6] = [
     ("internal", "Internal"),
@@ -20,7 +20,7 @@ const NODE_ADDRESS_TYPES: [&str; 5] =
 
 pub(super) fn convert(listener: &Field<'_>) -> Option<Value> {
     try_convert(listener)
-        .inspect_err(|why| listener.note(format!("not carried over, because {why}")))
+        .inspect_err(|reason| listener.note(format!("not carried over, because {reason}")))
         .ok()
 }
 
@@ -52,7 +52,9 @@ fn try_convert(listener: &Field<'_>) -> Result<Value, &'static str> {
         })
     });
     let mut name = listener.take("name");
-    if let Some(reserved) = name.as_str().filter(|it| crds::rules::TAKEN_LISTENERS.contains(it)) {
+    if let Some(reserved) =
+        name.as_str().filter(|it| crds::rules::RESERVED_LISTENER_NAMES.contains(it))
+    {
         name = json!(format!("{reserved}1"));
         listener.at("name").note(format!("reserved, and changed to {name}"));
     }
@@ -62,13 +64,13 @@ fn try_convert(listener: &Field<'_>) -> Result<Value, &'static str> {
         "type": type_,
         "tls": listener.take("tls"),
         "authentication": authentication,
-        "networkPolicyPeers": unless_empty(listener.take("networkPolicyPeers")),
+        "networkPolicyPeers": null_if_empty(listener.take("networkPolicyPeers")),
         "advertisedHost": host,
         "bootstrapHost": bootstrap_host,
         "nodePort": configuration.take("bootstrap.nodePort"),
         "bootstrapAnnotations": configuration.take("bootstrap.annotations"),
         "alternativeNames": configuration.take("bootstrap.alternativeNames"),
-        "brokers": unless_empty(brokers.collect()),
+        "brokers": null_if_empty(brokers.collect()),
     });
     for key in ["externalTrafficPolicy", "loadBalancerSourceRanges", "parentRefs"] {
         converted[key] = configuration.take(key);
@@ -85,9 +87,11 @@ fn try_convert(listener: &Field<'_>) -> Result<Value, &'static str> {
         }
         _ => {}
     }
-    let own = configuration.at("brokerCertChainAndKey");
-    if own.value["certificate"] == "tls.crt" && own.value["key"] == "tls.key" {
-        converted["certificateSecretName"] = own.take_all()["secretName"].clone();
+    let custom_certificate = configuration.at("brokerCertChainAndKey");
+    if custom_certificate.value["certificate"] == "tls.crt"
+        && custom_certificate.value["key"] == "tls.key"
+    {
+        converted["certificateSecretName"] = custom_certificate.take_all()["secretName"].clone();
     }
     Ok(converted)
 }

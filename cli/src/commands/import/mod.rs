@@ -56,7 +56,7 @@ pub(crate) fn run(command: &ImportCommand) -> Result<(), Failure> {
         };
         match spec.and_then(|spec| document(source, kind, &spec, &target)) {
             Ok(text) => documents.push(text),
-            Err(why) => errors.push(format!("{source}: {why}")),
+            Err(error) => errors.push(format!("{source}: {error}")),
         }
     }
     let mut omissions = 0;
@@ -142,7 +142,7 @@ fn remove_nulls(value: &mut Value) {
 }
 
 /// Null instead of a list or object without content.
-fn unless_empty(value: Value) -> Value {
+fn null_if_empty(value: Value) -> Value {
     match &value {
         Value::Object(fields) if fields.values().all(Value::is_null) => Value::Null,
         Value::Array(items) if items.is_empty() => Value::Null,

@@ -7,7 +7,7 @@ use std::fmt;
 use crds::schema::{field_path, item_path};
 use serde_json::{Value, json};
 
-use super::unless_empty;
+use super::null_if_empty;
 
 const CLUSTER_LABEL: &str = "strimzi.io/cluster";
 const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
@@ -52,10 +52,10 @@ impl Source {
     }
 
     pub(super) fn is_pool_of(&self, kafka: &Self) -> bool {
-        let (own, other) = (&self.object["metadata"], &kafka.object["metadata"]);
+        let (pool_metadata, kafka_metadata) = (&self.object["metadata"], &kafka.object["metadata"]);
         self.strimzi_kind() == Some("KafkaNodePool")
-            && own["labels"][CLUSTER_LABEL] == other["name"]
-            && own["namespace"] == other["namespace"]
+            && pool_metadata["labels"][CLUSTER_LABEL] == kafka_metadata["name"]
+            && pool_metadata["namespace"] == kafka_metadata["namespace"]
     }
 
     fn root(&self) -> Field<'_> {
@@ -102,12 +102,12 @@ impl Source {
             return vec!["the whole resource was not carried over".to_owned()];
         }
         self.root().at("metadata.annotations").child(LAST_APPLIED).take_all();
-        let mut all: Vec<String> =
+        let mut omissions: Vec<String> =
             self.notes.borrow().iter().map(|(path, note)| format!("{path}: {note}")).collect();
         for part in ["metadata.labels", "metadata.annotations", "spec"] {
-            self.root().at(part).children().iter().for_each(|it| it.list_omissions(&mut all));
+            self.root().at(part).children().iter().for_each(|it| it.list_omissions(&mut omissions));
         }
-        all
+        omissions
     }
 }
 
@@ -163,7 +163,7 @@ impl Field<'_> {
         let entries = self.value.as_object().into_iter().flatten();
         let entries = entries
             .filter(|(key, value)| is_supported(key, &crds::scalar::to_text((*value).clone())));
-        unless_empty(entries.map(|(key, _)| (key.clone(), self.child(key).take_all())).collect())
+        null_if_empty(entries.map(|(key, _)| (key.clone(), self.child(key).take_all())).collect())
     }
 
     /// Reports the field with an explanation.
@@ -172,14 +172,14 @@ impl Field<'_> {
         self.source.notes.borrow_mut().insert(self.path.clone(), text.into());
     }
 
-    fn list_omissions(&self, into: &mut Vec<String>) {
+    fn list_omissions(&self, omissions: &mut Vec<String>) {
         if self.value.is_null() || self.source.taken.borrow().contains(&self.path) {
             return;
         }
         let children = self.children();
         if children.is_empty() {
-            into.push(format!("{}: not carried over", self.path));
+            omissions.push(format!("{}: not carried over", self.path));
         }
-        children.iter().for_each(|it| it.list_omissions(into));
+        children.iter().for_each(|it| it.list_omissions(omissions));
     }
 }

@@ -57,12 +57,12 @@ impl<'a> Target<'a> {
             object["metadata"]["namespace"] = json!(namespace);
         }
         let is_cluster = object["kind"] == "Cluster";
-        let holder =
+        let parent =
             if is_cluster { &mut object["metadata"] } else { &mut object["spec"]["clusterRef"] };
         if let Some(name) = self.name {
-            holder["name"] = json!(name);
+            parent["name"] = json!(name);
         }
-        match holder["name"].as_str() {
+        match parent["name"].as_str() {
             Some(name) if is_cluster && !is_cluster_name(name) => {
                 Err(format!("a Cluster cannot have this name; set --name, and {}", name_rule()))
             }

@@ -2,8 +2,8 @@
 
 use serde_json::{Value, json};
 
+use super::null_if_empty;
 use super::source::{Field, Source};
-use super::unless_empty;
 
 pub(super) fn convert(source: &Source) -> Result<Value, String> {
     let spec = source.spec();
@@ -16,7 +16,7 @@ pub(super) fn convert(source: &Source) -> Result<Value, String> {
     };
     let password = spec.at("authentication.password.valueFrom.secretKeyRef");
     let password =
-        unless_empty(json!({ "name": password.take("name"), "key": password.take("key") }));
+        null_if_empty(json!({ "name": password.take("name"), "key": password.take("key") }));
     spec.translate("authorization.type", &[("simple", ())]);
     let acls =
         spec.at("authorization.acls").children().iter().map(acl).collect::<Result<Value, _>>()?;
@@ -26,14 +26,14 @@ pub(super) fn convert(source: &Source) -> Result<Value, String> {
     let secret =
         json!({ "labels": secret.take("labels"), "annotations": secret.take("annotations") });
     Ok(json!({
-        "secretTemplate": unless_empty(secret),
+        "secretTemplate": null_if_empty(secret),
         "clusterRef": source.cluster_ref()?,
         "username": username,
         // Strimzi's Secret has the user's name, and stays in use until the applications have moved.
         "secretName": (type_ != "External").then(|| format!("{}-klamm", source.name())),
         "authentication": { "type": type_, "passwordSecretRef": password },
-        "acls": unless_empty(acls),
-        "quotas": unless_empty(quotas.into_iter().collect()),
+        "acls": null_if_empty(acls),
+        "quotas": null_if_empty(quotas.into_iter().collect()),
     }))
 }
 

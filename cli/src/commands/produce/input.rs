@@ -8,12 +8,12 @@ use world::World;
 use world::tasks::{Pool, blocking};
 
 use super::json::JsonLines;
-use super::source::{Mark, Source};
+use super::source::{BomPolicy, Source};
 use crate::failure::Failure;
 use crate::{output, user_file};
 
 /// The longest record that is read: above the default of `max.message.bytes` by far.
-const RECORD_BYTES_MAX: usize = 256 << 20;
+const MAX_RECORD_BYTES: usize = 256 << 20;
 
 /// How records stand in the input.
 #[derive(Clone, Debug)]
@@ -47,12 +47,12 @@ pub(super) struct Input {
     world: World,
     layout: Layout,
     sources: VecDeque<Source>,
-    read: Vec<u8>,
+    buffer: Vec<u8>,
     /// Where in `read` the next record begins, and up to where no delimiter was found.
-    from: usize,
-    searched: usize,
-    taken: u64,
-    bytes: Option<u64>,
+    record_start: usize,
+    search_start: usize,
+    bytes_consumed: u64,
+    total_bytes: Option<u64>,
     /// The source and line number of the last record, for errors.
     position: (String, u64),
     warned_of_keyless: bool,
@@ -69,40 +69,40 @@ impl Input {
         let stdin = [PathBuf::from(user_file::STDIN)];
         let files = if files.is_empty() { &stdin } else { files };
         let mark = match &layout {
-            _ if is_raw => Mark::Keep,
-            Layout::Whole => Mark::Keep,
+            _ if is_raw => BomPolicy::Keep,
+            Layout::Whole => BomPolicy::Keep,
             Layout::Lines { delimiter, .. }
                 if !matches!(&delimiter[..], b"\n" | b"\r" | b"\r\n") =>
             {
-                Mark::Warn
+                BomPolicy::Warn
             }
-            Layout::Lines { .. } | Layout::Json(_) => Mark::Decode,
+            Layout::Lines { .. } | Layout::Json(_) => BomPolicy::Decode,
         };
         let sources = files.iter().map(|path| Source::open(path, mark).map_err(Failure::new));
         let sources = sources.collect::<Result<_, _>>()?;
-        let bytes = files.iter().map(|path| user_file::length(path)).sum();
+        let total_bytes = files.iter().map(|path| user_file::length(path)).sum();
         Ok(Self {
             world,
             layout,
             sources,
-            read: Vec::new(),
-            from: 0,
-            searched: 0,
-            taken: 0,
-            bytes,
+            buffer: Vec::new(),
+            record_start: 0,
+            search_start: 0,
+            bytes_consumed: 0,
+            total_bytes,
             position: Default::default(),
             warned_of_keyless: false,
         })
     }
 
     /// Bytes of all files, if that is known.
-    pub(super) fn bytes(&self) -> Option<u64> {
-        self.bytes
+    pub(super) fn total_bytes(&self) -> Option<u64> {
+        self.total_bytes
     }
 
     /// Bytes of the records that were given out.
-    pub(super) fn taken(&self) -> u64 {
-        self.taken
+    pub(super) fn bytes_consumed(&self) -> u64 {
+        self.bytes_consumed
     }
 
     /// The next record; `None` at the end.
@@ -111,7 +111,7 @@ impl Input {
             return self.next_source().await;
         }
         loop {
-            if let Some(line) = self.cut() {
+            if let Some(line) = self.split_next() {
                 let (name, number) = &mut self.position;
                 *number += 1;
                 let record = parse(&mut self.layout, &line)
@@ -145,8 +145,11 @@ impl Input {
         while self.sources.len() == count {
             self.read_more().await?;
         }
-        self.taken += self.read.len() as u64;
-        Ok(Some(Record { value: Some(std::mem::take(&mut self.read).into()), ..Record::default() }))
+        self.bytes_consumed += self.buffer.len() as u64;
+        Ok(Some(Record {
+            value: Some(std::mem::take(&mut self.buffer).into()),
+            ..Record::default()
+        }))
     }
 
     fn delimiter(&self) -> &[u8] {
@@ -158,26 +161,27 @@ impl Input {
     }
 
     /// Cuts the next record off what was read.
-    fn cut(&mut self) -> Option<Vec<u8>> {
+    fn split_next(&mut self) -> Option<Vec<u8>> {
         let delimiter = self.delimiter().to_vec();
-        let rest = &self.read[self.searched..];
-        if let Some(at) = find(rest, &delimiter) {
-            let line = self.read[self.from..self.searched + at].to_vec();
-            self.from = self.searched + at + delimiter.len();
-            self.searched = self.from;
-            self.taken += (line.len() + delimiter.len()) as u64;
+        let rest = &self.buffer[self.search_start..];
+        if let Some(index) = find(rest, &delimiter) {
+            let line = self.buffer[self.record_start..self.search_start + index].to_vec();
+            self.record_start = self.search_start + index + delimiter.len();
+            self.search_start = self.record_start;
+            self.bytes_consumed += (line.len() + delimiter.len()) as u64;
             return Some(line);
         }
         // A delimiter may be cut at the end of what was read.
-        self.searched = self.read.len().saturating_sub(delimiter.len() - 1).max(self.from);
+        self.search_start =
+            self.buffer.len().saturating_sub(delimiter.len() - 1).max(self.record_start);
         None
     }
 
     async fn read_more(&mut self) -> Result<(), Failure> {
-        self.read.drain(..self.from);
-        (self.searched, self.from) = (self.searched - self.from, 0);
-        if self.read.len() > RECORD_BYTES_MAX {
-            return Err(Failure::new(format!("a record is longer than {RECORD_BYTES_MAX} bytes"))
+        self.buffer.drain(..self.record_start);
+        (self.search_start, self.record_start) = (self.search_start - self.record_start, 0);
+        if self.buffer.len() > MAX_RECORD_BYTES {
+            return Err(Failure::new(format!("a record is longer than {MAX_RECORD_BYTES} bytes"))
                 .hint("set the record delimiter with -D"));
         }
         let Some(mut source) = self.sources.pop_front() else { return Ok(()) };
@@ -189,21 +193,21 @@ impl Input {
         let chunk =
             chunk.map_err(|error| Failure::new(format!("cannot read {}: {error}", source.name)))?;
         if let Some(chunk) = chunk {
-            self.read.extend_from_slice(&chunk);
+            self.buffer.extend_from_slice(&chunk);
             self.sources.push_front(source);
-        } else if self.read.len() > self.from {
+        } else if self.buffer.len() > self.record_start {
             // The last record of a file needs no delimiter after it.
             let delimiter = self.delimiter().to_vec();
-            self.read.extend_from_slice(&delimiter);
+            self.buffer.extend_from_slice(&delimiter);
         }
         Ok(())
     }
 }
 
-fn find(within: &[u8], what: &[u8]) -> Option<usize> {
-    match what {
-        [byte] => within.iter().position(|other| other == byte),
-        _ => within.windows(what.len()).position(|window| window == what),
+fn find(haystack: &[u8], needle: &[u8]) -> Option<usize> {
+    match needle {
+        [byte] => haystack.iter().position(|other| other == byte),
+        _ => haystack.windows(needle.len()).position(|window| window == needle),
     }
 }
 
@@ -222,10 +226,11 @@ fn parse(layout: &mut Layout, line: &[u8]) -> Result<Option<Record>, String> {
                 let is_null = *null && bytes.is_empty();
                 (!is_null).then(|| Bytes::copy_from_slice(bytes))
             };
-            let divided = key_delimiter.as_ref().and_then(|delimiter| {
-                find(line, delimiter).map(|at| (&line[..at], &line[at + delimiter.len()..]))
+            let key_and_value = key_delimiter.as_ref().and_then(|delimiter| {
+                find(line, delimiter)
+                    .map(|index| (&line[..index], &line[index + delimiter.len()..]))
             });
-            let (key, value) = match divided {
+            let (key, value) = match key_and_value {
                 Some((key, value)) => (part(key), part(value)),
                 None => (None, part(line)),
             };
@@ -249,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_is_divided_at_the_first_key_delimiter() {
+    fn line_is_split_at_the_first_key_delimiter() {
         let with_key = lines(Some("::"), false);
         assert_eq!(parsed(&with_key, "k::a::b"), (Some("k".into()), Some("a::b".into())));
         assert_eq!(parsed(&with_key, "only value"), (None, Some("only value".into())));
@@ -258,24 +263,24 @@ mod tests {
     }
 
     #[test]
-    fn a_record_is_cut_however_the_chunks_fall() {
+    fn records_are_split_regardless_of_chunk_boundaries() {
         let mut input = Input {
             world: crate::session::world(),
             layout: Layout::Lines { delimiter: b"--".to_vec(), key_delimiter: None, null: false },
             sources: VecDeque::new(),
-            read: Vec::new(),
-            from: 0,
-            searched: 0,
-            taken: 0,
-            bytes: None,
+            buffer: Vec::new(),
+            record_start: 0,
+            search_start: 0,
+            bytes_consumed: 0,
+            total_bytes: None,
             position: Default::default(),
             warned_of_keyless: false,
         };
-        let mut found = Vec::new();
+        let mut records = Vec::new();
         for byte in b"a--bc-d----e--" {
-            input.read.push(*byte);
-            found.extend(input.cut());
+            input.buffer.push(*byte);
+            records.extend(input.split_next());
         }
-        assert_eq!(found, [&b"a"[..], b"bc-d", b"", b"e"]);
+        assert_eq!(records, [&b"a"[..], b"bc-d", b"", b"e"]);
     }
 }

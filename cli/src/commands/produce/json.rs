@@ -14,7 +14,7 @@ use crate::commands::consume::start::parse_time;
 use crate::output;
 
 /// Fields that say where a record was read. They do not apply to its copy.
-const ORIGIN: [&str; 5] = ["topic", "partition", "offset", "tstype", "broker"];
+const ORIGIN_FIELDS: [&str; 5] = ["topic", "partition", "offset", "tstype", "broker"];
 const HINT: &str = "with --json, each line looks like {\"key\":\"k\",\"value\":\"v\"}, and a tombstone \
                     has \"value\":null; omit --json to send each line as a value";
 
@@ -63,8 +63,8 @@ struct Header {
 /// Parses lines, and warns once about each kind of doubtful line.
 #[derive(Clone, Debug, Default)]
 pub(super) struct JsonLines {
-    warned_of_unknown: bool,
-    warned_of_tombstone: bool,
+    warned_unknown_field: bool,
+    warned_tombstone: bool,
 }
 
 impl JsonLines {
@@ -86,14 +86,14 @@ impl JsonLines {
             .map_err(|error| error.to_string().replace(" at line 1 column", " at column"))?;
         let value = line.value.or(line.payload);
         let has_value = value.is_some() || line.value_base64.is_some();
-        match line.others.keys().find(|name| !ORIGIN.contains(&name.as_str())) {
+        match line.others.keys().find(|name| !ORIGIN_FIELDS.contains(&name.as_str())) {
             Some(name) if !has_value => {
                 return Err(format!("it has the unknown field {name:?} and no \"value\""));
             }
-            Some(name) if !std::mem::replace(&mut self.warned_of_unknown, true) => {
+            Some(name) if !std::mem::replace(&mut self.warned_unknown_field, true) => {
                 output::warning(format_args!("ignoring unknown JSON fields such as {name:?}"));
             }
-            None if !has_value && !std::mem::replace(&mut self.warned_of_tombstone, true) => {
+            None if !has_value && !std::mem::replace(&mut self.warned_tombstone, true) => {
                 output::warning("lines without a \"value\" are sent as tombstones");
             }
             _ => {}
@@ -123,14 +123,15 @@ fn timestamp(value: &Value) -> Result<i64, String> {
 
 fn headers(headers: Headers) -> Result<Vec<(Bytes, Option<Bytes>)>, String> {
     match headers {
-        Headers::Objects(all) => all
+        Headers::Objects(entries) => entries
             .into_iter()
             .map(|it| Ok((it.name.into(), bytes(it.value, it.value_base64)?)))
             .collect(),
-        Headers::Map(all) => {
-            Ok(all.into_iter().map(|(name, value)| (name.into(), value.map(Bytes::from))).collect())
-        }
-        Headers::Flat(all) => all
+        Headers::Map(entries) => Ok(entries
+            .into_iter()
+            .map(|(name, value)| (name.into(), value.map(Bytes::from)))
+            .collect()),
+        Headers::Flat(entries) => entries
             .chunks(2)
             .map(|pair| match pair {
                 [Some(name), value] => Ok((name.clone().into(), value.clone().map(Bytes::from))),
@@ -208,12 +209,12 @@ mod tests {
     }
 
     #[test]
-    fn timestamps_are_read_as_exports_write_them() {
-        let at =
+    fn timestamps_are_parsed_from_numbers_strings_and_rfc3339() {
+        let parse_timestamp =
             |time| parse(&format!(r#"{{"value":"v","timestamp":{time}}}"#)).map(|it| it?.timestamp);
         for time in ["5000", "5000.0", "\"5000\"", "\"1970-01-01T00:00:05Z\""] {
-            assert_eq!(at(time), Ok(Some(5000)));
+            assert_eq!(parse_timestamp(time), Ok(Some(5000)));
         }
-        assert!(at("5.5").unwrap_err().contains("invalid time"));
+        assert!(parse_timestamp("5.5").unwrap_err().contains("invalid time"));
     }
 }

@@ -26,7 +26,7 @@ mod source;
 use input::{Input, Layout};
 
 /// Deliveries that may be waited for at once; their records are bounded by the producer's buffer.
-const UNDER_WAY_MAX: usize = 100_000;
+const MAX_IN_FLIGHT: usize = 100_000;
 
 /// Produce records, one per input line.
 #[derive(Debug, clap::Args)]
@@ -43,10 +43,10 @@ pub(crate) struct ProduceArgs {
     #[arg(short, long, conflicts_with = "key_delimiter")]
     key: Option<String>,
     /// Separator between key and value, for example : or \t
-    #[arg(short = 'K', long, value_name = "TEXT", value_parser = delimiter_of)]
+    #[arg(short = 'K', long, value_name = "TEXT", value_parser = parse_delimiter)]
     key_delimiter: Option<Delimiter>,
     /// Separator between records
-    #[arg(short = 'D', long, value_name = "TEXT", value_parser = delimiter_of, default_value = "\\n")]
+    #[arg(short = 'D', long, value_name = "TEXT", value_parser = parse_delimiter, default_value = "\\n")]
     delimiter: Delimiter,
     /// Header for all records; may be repeated
     #[arg(short = 'H', long, value_name = "NAME=VALUE", value_parser = header)]
@@ -98,7 +98,7 @@ pub(crate) struct ProduceArgs {
 #[derive(Clone, Debug)]
 struct Delimiter(Vec<u8>);
 
-fn delimiter_of(text: &str) -> Result<Delimiter, String> {
+fn parse_delimiter(text: &str) -> Result<Delimiter, String> {
     delimiter(text).map(Delimiter)
 }
 
@@ -149,7 +149,7 @@ impl From<AcksArg> for Acks {
 }
 
 #[derive(Serialize)]
-struct DeliveredLine<'a> {
+struct DeliveryReport<'a> {
     topic: &'a str,
     partition: i32,
     offset: Option<i64>,
@@ -171,10 +171,10 @@ pub(crate) fn run(args: &ProduceArgs) -> Result<(), Failure> {
             ..defaults
         };
         // Now rather than after the first line was typed.
-        cluster.any().await?;
-        let known =
+        cluster.any_connection().await?;
+        let existing =
             cluster.retry(async || cluster.topics([args.topic.as_str()].into()).await).await?;
-        let is_new = known.is_empty();
+        let is_new = existing.is_empty();
         let encoder = Box::pin(Encoder::new(&args.encoding, &cluster, &args.topic)).await?;
         let producer = match &args.transactional_id {
             Some(id) => {
@@ -185,16 +185,16 @@ pub(crate) fn run(args: &ProduceArgs) -> Result<(), Failure> {
             None => Producer::new(cluster, options),
         };
         let is_transactional = args.transactional_id.is_some();
-        let (deliveries, told) = mpsc::channel(UNDER_WAY_MAX);
-        let (result, outcome) = tokio::sync::oneshot::channel();
+        let (deliveries, deliveries_rx) = mpsc::channel(MAX_IN_FLIGHT);
+        let (result_tx, result_rx) = tokio::sync::oneshot::channel();
         let (topic, format) = (args.topic.clone(), args.output);
         spawn_local(async move {
             // The command may have ended meanwhile.
-            let _ = result.send(watch(told, &topic, format).await);
+            let _ = result_tx.send(await_deliveries(deliveries_rx, &topic, format).await);
         });
         let sent = tokio::select! {
             biased;
-            stopped = session::stop_asked() => match is_transactional {
+            stopped = session::shutdown_signal() => match is_transactional {
                 true => stopped.and(Err(Failure::new("stopped before the input ended"))),
                 false => stopped,
             },
@@ -206,14 +206,14 @@ pub(crate) fn run(args: &ProduceArgs) -> Result<(), Failure> {
             biased;
             () = producer.flush() => {}
             // Whoever asks again does not want to wait for what cannot be delivered.
-            asked = session::stop_asked() => {
-                asked?;
+            signal = session::shutdown_signal() => {
+                signal?;
                 return Err(Failure::new("stopped before all records were delivered"));
             }
         }
         drop(deliveries);
         let delivered =
-            outcome.await.map_err(|_| Failure::new("the delivery results are unknown"))?;
+            result_rx.await.map_err(|_| Failure::new("the delivery results are unknown"))?;
         if is_transactional {
             let commit = sent.is_ok() && delivered.is_ok();
             let ended = Box::pin(producer.end_transaction(commit)).await;
@@ -253,14 +253,16 @@ async fn send_all(
         }
     };
     let mut input = Input::open(world.clone(), &args.file, layout, args.raw)?;
-    let progress = progress(input.bytes());
+    let progress = progress(input.total_bytes());
     while let Some(line) = input.next().await? {
         if !args.json && encoder.skips(line.key.as_deref(), line.value.as_deref()) {
             continue;
         }
         let mut headers = line.headers;
-        let own = args.header.iter();
-        headers.extend(own.map(|(name, value)| (name.clone().into(), Some(value.clone().into()))));
+        let extra_headers = args.header.iter();
+        headers.extend(
+            extra_headers.map(|(name, value)| (name.clone().into(), Some(value.clone().into()))),
+        );
         let record = ProducerRecord {
             topic: args.topic.clone(),
             partition: args.partition,
@@ -277,14 +279,14 @@ async fn send_all(
             // A delivery failed, and the watcher says why.
             return Ok(());
         }
-        progress.set_position(input.taken());
+        progress.set_position(input.bytes_consumed());
     }
     progress.finish_and_clear();
     Ok(())
 }
 
 /// Waits for each delivery, in the order of the input; counts them. Ends with the first failure.
-async fn watch(
+async fn await_deliveries(
     mut deliveries: mpsc::Receiver<client::producer::Delivery>,
     topic: &str,
     format: Format,
@@ -293,7 +295,7 @@ async fn watch(
     while let Some(delivery) = deliveries.recv().await {
         let Delivered { partition, offset, timestamp } = delivery.wait().await?;
         if format == Format::Json {
-            let line = DeliveredLine { topic, partition, offset, timestamp };
+            let line = DeliveryReport { topic, partition, offset, timestamp };
             let line = serde_json::to_string(&line).map_err(io::Error::from)?;
             output::line(line)?;
         }

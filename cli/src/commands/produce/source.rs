@@ -11,7 +11,7 @@ const CHUNK_BYTES: usize = 64 * 1024;
 
 /// What to do with a byte-order mark.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Mark {
+pub(super) enum BomPolicy {
     /// Remove it, and convert UTF-16 to UTF-8.
     Decode,
     /// Keep it, and warn: the input may be binary.
@@ -25,31 +25,38 @@ pub(super) struct Source {
     pub(super) name: String,
     reader: Box<dyn Read + Send>,
     /// `None` once the start of the input has been examined.
-    mark: Option<Mark>,
+    bom_policy: Option<BomPolicy>,
     decoder: Option<Decoder>,
 }
 
 impl Source {
-    pub(super) fn open(path: &Path, mark: Mark) -> Result<Self, String> {
+    pub(super) fn open(path: &Path, bom_policy: BomPolicy) -> Result<Self, String> {
         let name = if path == user_file::STDIN {
             "standard input".to_owned()
         } else {
             path.display().to_string()
         };
-        Ok(Self { name, reader: user_file::open(path)?, mark: Some(mark), decoder: None })
+        Ok(Self {
+            name,
+            reader: user_file::open(path)?,
+            bom_policy: Some(bom_policy),
+            decoder: None,
+        })
     }
 
     /// Whether nothing has been read yet.
     pub(super) fn is_at_start(&self) -> bool {
-        self.mark.is_some()
+        self.bom_policy.is_some()
     }
 
     /// The next bytes, or `None` at the end. Blocks.
     pub(super) fn next_chunk(&mut self) -> io::Result<Option<Vec<u8>>> {
         let mut chunk = self.read()?;
         let is_end = chunk.is_empty();
-        if let Some(mark) = self.mark.take().filter(|mark| *mark != Mark::Keep) {
-            self.examine_start(&mut chunk, mark)?;
+        if let Some(bom_policy) =
+            self.bom_policy.take().filter(|bom_policy| *bom_policy != BomPolicy::Keep)
+        {
+            self.detect_encoding(&mut chunk, bom_policy)?;
         }
         if let Some(decoder) = &mut self.decoder {
             let capacity = decoder.max_utf8_buffer_length(chunk.len()).expect("a chunk is small");
@@ -77,14 +84,14 @@ impl Source {
         Ok(chunk)
     }
 
-    fn examine_start(&mut self, chunk: &mut Vec<u8>, mark: Mark) -> io::Result<()> {
+    fn detect_encoding(&mut self, chunk: &mut Vec<u8>, bom_policy: BomPolicy) -> io::Result<()> {
         // A pipe may deliver the mark in pieces.
         if matches!(chunk[..], [0xef | 0xfe | 0xff] | [0xef, 0xbb]) {
             self.reader.by_ref().take(2).read_to_end(chunk)?;
         }
         let warn = |text: &str| output::warning(format_args!("{}: {text}", self.name));
         match Encoding::for_bom(chunk) {
-            Some(_) if mark == Mark::Warn => {
+            Some(_) if bom_policy == BomPolicy::Warn => {
                 warn("the byte-order mark is sent as part of the first record");
             }
             Some((encoding, length)) => {
@@ -94,7 +101,7 @@ impl Source {
                     self.decoder = Some(encoding.new_decoder_without_bom_handling());
                 }
             }
-            None if mark == Mark::Warn => {}
+            None if bom_policy == BomPolicy::Warn => {}
             None if matches!(
                 chunk[..],
                 [1..=255, 0, 1..=255, 0, ..] | [0, 1..=255, 0, 1..=255, ..]
@@ -116,27 +123,28 @@ mod tests {
     use super::*;
 
     /// Reads `bytes`, delivered in two pieces.
-    fn read(bytes: &'static [u8], split: usize, mark: Mark) -> io::Result<Vec<u8>> {
+    fn read(bytes: &'static [u8], split: usize, bom_policy: BomPolicy) -> io::Result<Vec<u8>> {
         let reader = Box::new(bytes[..split].chain(&bytes[split..]));
-        let mut source = Source { name: String::new(), reader, mark: Some(mark), decoder: None };
-        let mut all = Vec::new();
+        let mut source =
+            Source { name: String::new(), reader, bom_policy: Some(bom_policy), decoder: None };
+        let mut output = Vec::new();
         while let Some(chunk) = source.next_chunk()? {
-            all.extend(chunk);
+            output.extend(chunk);
         }
-        Ok(all)
+        Ok(output)
     }
 
     #[test]
-    fn marked_text_becomes_plain_utf8_however_the_chunks_fall() {
+    fn text_with_a_bom_is_decoded_to_utf8_at_any_chunk_boundary() {
         for bytes in [&b"\xef\xbb\xbf\xc3\xa4\n"[..], b"\xff\xfe\xe4\0\n\0", b"\xfe\xff\0\xe4\0\n"]
         {
             for split in 0..bytes.len() {
-                assert_eq!(read(bytes, split, Mark::Decode).unwrap(), "ä\n".as_bytes());
-                assert_eq!(read(bytes, split, Mark::Warn).unwrap(), bytes);
-                assert_eq!(read(bytes, split, Mark::Keep).unwrap(), bytes);
+                assert_eq!(read(bytes, split, BomPolicy::Decode).unwrap(), "ä\n".as_bytes());
+                assert_eq!(read(bytes, split, BomPolicy::Warn).unwrap(), bytes);
+                assert_eq!(read(bytes, split, BomPolicy::Keep).unwrap(), bytes);
             }
         }
-        assert_eq!(read(b"\xff\x01\xe4", 1, Mark::Decode).unwrap(), b"\xff\x01\xe4");
-        assert!(read(b"\xff\xfea\0b", 0, Mark::Decode).is_err());
+        assert_eq!(read(b"\xff\x01\xe4", 1, BomPolicy::Decode).unwrap(), b"\xff\x01\xe4");
+        assert!(read(b"\xff\xfea\0b", 0, BomPolicy::Decode).is_err());
     }
 }

@@ -16,13 +16,13 @@ use crate::failure::Failure;
 use crate::{output, user_file};
 
 /// What `klamm doctor --report` reads.
-const FACTS: &str = "facts.json";
+const FACTS_FILE: &str = "facts.json";
 /// What a person reads first.
-const README: &str = "README.txt";
+const README_FILE: &str = "README.txt";
 /// How gzip files begin.
-const GZIP: [u8; 2] = [0x1f, 0x8b];
+const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
 /// The largest facts that are read: a file may pretend to be small.
-const FACTS_BYTES_MAX: u64 = 512 << 20;
+const MAX_FACTS_BYTES: u64 = 512 << 20;
 
 /// A report that is being written. All that goes in passes the redaction.
 pub(crate) struct Bundle {
@@ -38,7 +38,7 @@ pub(crate) struct Bundle {
 }
 
 /// A report that was written.
-pub(crate) struct Written {
+pub(crate) struct BundleSummary {
     /// The files in it, with their sizes.
     pub(crate) contents: Vec<(String, usize)>,
     /// How large it is.
@@ -53,23 +53,23 @@ impl Bundle {
     }
 
     /// Adds a text.
-    pub(crate) fn text(&mut self, path: &str, text: &str) -> Result<(), Failure> {
+    pub(crate) fn add_text(&mut self, path: &str, text: &str) -> Result<(), Failure> {
         let text = self.redaction.text(text);
         self.append(path, text.as_bytes())
     }
 
     /// Adds objects of Kubernetes, or other JSON.
-    pub(crate) fn json(&mut self, path: &str, value: &impl Serialize) -> Result<(), Failure> {
+    pub(crate) fn add_json(&mut self, path: &str, value: &impl Serialize) -> Result<(), Failure> {
         let mut value = serde_json::to_value(value).map_err(io::Error::from)?;
         self.redaction.value(&mut value);
-        self.value(path, &value)
+        self.append_json(path, &value)
     }
 
     /// Adds what is known of the cluster.
-    pub(crate) fn facts(&mut self, facts: &Facts) -> Result<(), Failure> {
+    pub(crate) fn add_facts(&mut self, facts: &Facts) -> Result<(), Failure> {
         self.missing.extend(facts.unknown.iter().cloned());
         let facts = self.redaction.facts(facts);
-        self.value(FACTS, &facts)
+        self.append_json(FACTS_FILE, &facts)
     }
 
     /// When it was begun.
@@ -78,11 +78,11 @@ impl Bundle {
     }
 
     /// Notes what could not be had.
-    pub(crate) fn lack(&mut self, what: &str, why: &impl std::fmt::Display) {
-        self.missing.push(format!("{what}: {}", why.to_string().replace('\n', " ")));
+    pub(crate) fn record_missing(&mut self, subject: &str, error: &impl std::fmt::Display) {
+        self.missing.push(format!("{subject}: {}", error.to_string().replace('\n', " ")));
     }
 
-    fn value(&mut self, path: &str, value: &Value) -> Result<(), Failure> {
+    fn append_json(&mut self, path: &str, value: &Value) -> Result<(), Failure> {
         let text = serde_json::to_vec_pretty(value).map_err(io::Error::from)?;
         self.append(path, &text)
     }
@@ -99,18 +99,18 @@ impl Bundle {
     }
 
     /// Says what is in it, and writes it to `path`.
-    pub(crate) fn write(mut self, disk: &dyn Disk, path: &Path) -> Result<Written, Failure> {
+    pub(crate) fn write(mut self, disk: &dyn Disk, path: &Path) -> Result<BundleSummary, Failure> {
         let readme = self.readme();
-        self.text(README, &readme)?;
+        self.add_text(README_FILE, &readme)?;
         let bytes = self.archive.into_inner()?.finish()?;
         // The folder of a file that is named alone is this one.
-        let is_here = path.parent().is_some_and(|parent| parent.as_os_str().is_empty());
-        let path = if is_here { Path::new(".").join(path) } else { path.to_owned() };
+        let is_bare_name = path.parent().is_some_and(|parent| parent.as_os_str().is_empty());
+        let path = if is_bare_name { Path::new(".").join(path) } else { path.to_owned() };
         disk.write_atomic(&path, &bytes).map_err(|error| {
             Failure::new(format!("cannot write {}: {error}", path.display()))
                 .hint("choose another path with --to")
         })?;
-        Ok(Written { contents: self.contents, bytes: bytes.len() })
+        Ok(BundleSummary { contents: self.contents, bytes: bytes.len() })
     }
 
     fn readme(&self) -> String {
@@ -135,14 +135,14 @@ impl Bundle {
 }
 
 /// What is known of a cluster by a report, or by the file `facts.json` that was taken out of one.
-pub(crate) fn facts_of(path: &Path) -> Result<Facts, Failure> {
-    let failure = |why: &dyn std::fmt::Display| {
-        Failure::new(format!("cannot read {}: {why}", path.display()))
+pub(crate) fn read_facts(path: &Path) -> Result<Facts, Failure> {
+    let failure = |error: &dyn std::fmt::Display| {
+        Failure::new(format!("cannot read {}: {error}", path.display()))
             .hint("specify a support bundle created by `klamm report`")
     };
-    let bytes = user_file::bytes(path, FACTS_BYTES_MAX).map_err(Failure::new)?;
-    let bytes = match bytes.starts_with(&GZIP) {
-        true => unpacked(&bytes).map_err(|error| failure(&error))?,
+    let bytes = user_file::bytes(path, MAX_FACTS_BYTES).map_err(Failure::new)?;
+    let bytes = match bytes.starts_with(&GZIP_MAGIC) {
+        true => extract_facts(&bytes).map_err(|error| failure(&error))?,
         false => bytes,
     };
     let text =
@@ -150,17 +150,20 @@ pub(crate) fn facts_of(path: &Path) -> Result<Facts, Failure> {
     serde_json::from_str(&text).map_err(|error| failure(&error))
 }
 
-fn unpacked(archive: &[u8]) -> io::Result<Vec<u8>> {
+fn extract_facts(archive: &[u8]) -> io::Result<Vec<u8>> {
     let mut archive = tar::Archive::new(GzDecoder::new(archive));
     for entry in archive.entries()? {
         let entry = entry?;
-        if entry.path()?.file_name().is_some_and(|name| name == FACTS) {
+        if entry.path()?.file_name().is_some_and(|name| name == FACTS_FILE) {
             let mut bytes = Vec::new();
-            entry.take(FACTS_BYTES_MAX).read_to_end(&mut bytes)?;
+            entry.take(MAX_FACTS_BYTES).read_to_end(&mut bytes)?;
             return Ok(bytes);
         }
     }
-    Err(io::Error::new(io::ErrorKind::NotFound, format!("the archive does not contain {FACTS}")))
+    Err(io::Error::new(
+        io::ErrorKind::NotFound,
+        format!("the archive does not contain {FACTS_FILE}"),
+    ))
 }
 
 #[cfg(test)]
@@ -171,9 +174,9 @@ mod tests {
     use crate::session;
 
     #[test]
-    fn a_report_is_read_as_it_was_written() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("r.tar.gz");
+    fn facts_round_trip_through_a_bundle() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("r.tar.gz");
         let world = session::world();
         let facts = Facts {
             cluster_id: "demo".to_owned(),
@@ -182,12 +185,12 @@ mod tests {
             ..Default::default()
         };
         let mut bundle = Bundle::new("r".to_owned(), Redaction::new(BTreeMap::new()), 0);
-        bundle.text("logs/demo-0.log", "password=hunter2\n").unwrap();
-        bundle.facts(&facts).unwrap();
-        let written = bundle.write(&*world.disk, &path).unwrap();
-        let names: Vec<&str> = written.contents.iter().map(|(name, _)| name.as_str()).collect();
+        bundle.add_text("logs/demo-0.log", "password=hunter2\n").unwrap();
+        bundle.add_facts(&facts).unwrap();
+        let summary = bundle.write(&*world.disk, &path).unwrap();
+        let names: Vec<&str> = summary.contents.iter().map(|(name, _)| name.as_str()).collect();
         assert_eq!(names, ["logs/demo-0.log", "facts.json", "README.txt"]);
-        assert_eq!(facts_of(&path).unwrap(), facts);
+        assert_eq!(read_facts(&path).unwrap(), facts);
         let bytes = world.disk.read(&path).unwrap();
         let mut text = String::new();
         GzDecoder::new(&bytes[..]).read_to_string(&mut text).unwrap();
@@ -196,13 +199,13 @@ mod tests {
     }
 
     #[test]
-    fn another_file_is_no_report() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("x");
+    fn other_files_are_rejected() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("x");
         let world = session::world();
-        for bytes in [&b"hello"[..], &GZIP] {
+        for bytes in [&b"hello"[..], &GZIP_MAGIC] {
             world.disk.write_atomic(&path, bytes).unwrap();
-            let failure = facts_of(&path).unwrap_err().to_string();
+            let failure = read_facts(&path).unwrap_err().to_string();
             assert!(failure.contains("hint: specify a support bundle"), "{failure}");
         }
     }

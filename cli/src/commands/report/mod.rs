@@ -7,19 +7,19 @@
 
 use std::path::PathBuf;
 
+use crate::collect::CollectArgs;
 use crate::commands::doctor;
 use crate::failure::Failure;
-use crate::look::LookArgs;
 use crate::{output, session};
 
 mod bundle;
 mod redaction;
-mod words;
+mod summary;
 
-use bundle::Written;
-pub(crate) use bundle::{Bundle, facts_of};
+use bundle::BundleSummary;
+pub(crate) use bundle::{Bundle, read_facts};
 use diagnostics::facts::Facts;
-use redaction::{Redaction, numbered};
+use redaction::{Redaction, numbered_aliases};
 
 /// Create a support bundle.
 #[derive(Debug, clap::Args)]
@@ -37,31 +37,32 @@ pub(crate) struct ReportArgs {
     #[arg(long)]
     redact_names: bool,
     #[command(flatten)]
-    pub(crate) look: LookArgs,
+    pub(crate) look: CollectArgs,
 }
 
 /// Gathers it, from a cluster of which only the brokers' address is known.
 pub(crate) fn run(args: &ReportArgs) -> Result<(), Failure> {
-    let (facts, pages) = args.look.everything()?;
-    let mut bundle = args.begin(&facts);
+    let (facts, pages) = args.look.collect_all()?;
+    let mut bundle = args.new_bundle(&facts);
     for (id, page) in pages {
-        bundle.text(&format!("metrics/broker-{id}.txt"), &page)?;
+        bundle.add_text(&format!("metrics/broker-{id}.txt"), &page)?;
     }
-    bundle.lack("logs", &"collect them from the standard error of `klamm broker`");
-    args.end(bundle, &facts)
+    bundle.record_missing("logs", &"collect them from the standard error of `klamm broker`");
+    args.finish_bundle(bundle, &facts)
 }
 
 impl ReportArgs {
     /// An empty report about what these facts are of.
-    pub(crate) fn begin(&self, facts: &Facts) -> Bundle {
-        let of = |kind: &'static str| {
+    pub(crate) fn new_bundle(&self, facts: &Facts) -> Bundle {
+        let names_of = |kind: &'static str| {
             facts.resources.iter().filter(move |it| it.kind == kind).map(|it| it.name.as_str())
         };
         let topics = facts.topics.iter().filter(|(_, topic)| !topic.is_internal);
         let topics = topics.map(|(name, _)| name.as_str());
-        let mut topics: Vec<&str> = topics.chain(of("Topic")).chain(of("Schema")).collect();
+        let mut topics: Vec<&str> =
+            topics.chain(names_of("Topic")).chain(names_of("Schema")).collect();
         let mut groups: Vec<&str> =
-            facts.groups.keys().map(String::as_str).chain(of("ConsumerGroup")).collect();
+            facts.groups.keys().map(String::as_str).chain(names_of("ConsumerGroup")).collect();
         // A stray directory is named after a topic that may no longer exist.
         topics.extend(facts.brokers.values().flat_map(|it| &it.stray_logs).map(String::as_str));
         for names in [&mut topics, &mut groups] {
@@ -69,8 +70,8 @@ impl ReportArgs {
             names.dedup();
         }
         let names = match self.redact_names {
-            true => numbered(topics.into_iter(), groups.into_iter()),
-            false => numbered(std::iter::empty(), std::iter::empty()),
+            true => numbered_aliases(topics.into_iter(), groups.into_iter()),
+            false => numbered_aliases(std::iter::empty(), std::iter::empty()),
         };
         let now_ms = session::world().clock.wall_ms();
         let path = self.path(now_ms);
@@ -80,19 +81,19 @@ impl ReportArgs {
     }
 
     /// Adds what is told of the cluster, writes all of it, and says what is in it and where it is.
-    pub(crate) fn end(&self, mut bundle: Bundle, facts: &Facts) -> Result<(), Failure> {
-        bundle.text("metadata.txt", &words::metadata(facts))?;
-        bundle.text("doctor.txt", &doctor::in_words(facts))?;
-        bundle.facts(facts)?;
+    pub(crate) fn finish_bundle(&self, mut bundle: Bundle, facts: &Facts) -> Result<(), Failure> {
+        bundle.add_text("metadata.txt", &summary::metadata(facts))?;
+        bundle.add_text("doctor.txt", &doctor::findings_text(facts))?;
+        bundle.add_facts(facts)?;
         let path = self.path(bundle.now_ms());
-        let Written { contents, bytes } = bundle.write(&*session::world().disk, &path)?;
+        let BundleSummary { contents, bytes } = bundle.write(&*session::world().disk, &path)?;
         for (name, size) in &contents {
-            output::note(format_args!("  {name}  {}", size_of(*size)));
+            output::note(format_args!("  {name}  {}", format_size(*size)));
         }
         output::note(format_args!(
             "{} files, {}; review the bundle before sharing it",
             contents.len(),
-            size_of(bytes)
+            format_size(bytes)
         ));
         output::line(path.display())
     }
@@ -104,6 +105,6 @@ impl ReportArgs {
     }
 }
 
-fn size_of(bytes: usize) -> String {
+fn format_size(bytes: usize) -> String {
     output::bytes(i64::try_from(bytes).unwrap_or(i64::MAX))
 }

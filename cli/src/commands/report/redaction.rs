@@ -21,7 +21,7 @@ use serde_json::{Map, Value, json};
 
 const HIDDEN: &str = "[hidden]";
 /// What names of secrets have in common, however their words are divided.
-const SECRETIVE: [&str; 10] = [
+const SECRET_KEYWORDS: [&str; 10] = [
     "password",
     "passwd",
     "secret",
@@ -34,9 +34,9 @@ const SECRETIVE: [&str; 10] = [
     "jaas",
 ];
 /// A name or a place of a secret is none.
-const PLACES: [&str; 5] = ["name", "ref", "dir", "file", "path"];
+const REFERENCE_SUFFIXES: [&str; 5] = ["name", "ref", "dir", "file", "path"];
 /// How tokens begin: JSON Web Tokens, and keys of Amazon.
-const TOKENS: [&str; 3] = ["eyj", "akia", "asia"];
+const TOKEN_PREFIXES: [&str; 3] = ["eyj", "akia", "asia"];
 /// Annotations of these are about the cluster; what others say is theirs.
 const KNOWN_ANNOTATIONS: [&str; 3] = ["klamm.io/", "kubernetes.io/", "k8s.io/"];
 /// The whole resource again, as somebody applied it.
@@ -50,9 +50,9 @@ pub(crate) struct Redaction {
     /// JAAS lists passwords as `user_NAME="password"`.
     jaas_user: Regex,
     token: Regex,
-    key: Regex,
+    private_key: Regex,
     /// [`SECRETIVE`], as [`squeezed`] leaves it.
-    words: Vec<String>,
+    keywords: Vec<String>,
     /// What names of topics and groups become.
     names: BTreeMap<String, String>,
     /// The same of names that are more than a word, such as `acme:billing`, as they stand in texts; the longest first.
@@ -60,17 +60,17 @@ pub(crate) struct Redaction {
 }
 
 /// What topics and groups are called instead, each by its place in the alphabet.
-pub(crate) fn numbered<'n>(
+pub(crate) fn numbered_aliases<'n>(
     topics: impl Iterator<Item = &'n str>,
     groups: impl Iterator<Item = &'n str>,
 ) -> BTreeMap<String, String> {
     let mut names = BTreeMap::new();
     // Of a group that is called as a topic is, both are called by the topic's number.
-    for (at, group) in groups.enumerate() {
-        names.insert(group.to_owned(), format!("group-{}", at + 1));
+    for (index, group) in groups.enumerate() {
+        names.insert(group.to_owned(), format!("group-{}", index + 1));
     }
-    for (at, topic) in topics.enumerate() {
-        names.insert(topic.to_owned(), format!("topic-{}", at + 1));
+    for (index, topic) in topics.enumerate() {
+        names.insert(topic.to_owned(), format!("topic-{}", index + 1));
     }
     names
 }
@@ -79,7 +79,7 @@ impl Redaction {
     /// Hides secrets, and calls what has these names otherwise.
     pub(crate) fn new(names: BTreeMap<String, String>) -> Self {
         let regex = |pattern: &str| Regex::new(pattern).expect("the pattern is a constant");
-        let name = SECRETIVE.join("|").replace(' ', "[_.-]?");
+        let name = SECRET_KEYWORDS.join("|").replace(' ', "[_.-]?");
         let value = [
             // JSON in JSON: each quote has a backslash, and one within the value has three.
             r#"\\"(?:[^"\\\n]|\\[^"\\\n]|\\\\(?:\\.|.)?)*(?:\\?"|$)"#,
@@ -96,20 +96,20 @@ impl Redaction {
             assignment: regex(&assignment),
             jaas_user: regex(&format!(r"(?m)(\buser_[^\s=]+\s*=\s*)({value})")),
             token: regex(r"\b(eyJ[\w-]+\.[\w-]+\.[\w-]+|(AKIA|ASIA)[A-Z0-9]{16})"),
-            key: regex(
+            private_key: regex(
                 r"(?s)-----BEGIN [A-Z ]*PRIVATE KEY-----.*?(-----END [A-Z ]*PRIVATE KEY-----|$)",
             ),
-            words: SECRETIVE.into_iter().map(squeezed).collect(),
+            keywords: SECRET_KEYWORDS.into_iter().map(normalize).collect(),
             names: BTreeMap::new(),
             phrases: Vec::new(),
         };
         let mut phrases = Vec::new();
-        for (name, instead) in &names {
-            if name.contains(char::is_alphanumeric) && !name.chars().all(is_of_word) {
+        for (name, alias) in &names {
+            if name.contains(char::is_alphanumeric) && !name.chars().all(is_name_char) {
                 // As it is, and between the quotes of logs and metrics.
                 let quoted = json!(name).to_string();
                 let forms = [name, &quoted[1..quoted.len() - 1]];
-                phrases.extend(forms.map(|form| (plain.text(form), instead.clone())));
+                phrases.extend(forms.map(|form| (plain.text(form), alias.clone())));
             }
         }
         phrases.dedup();
@@ -120,7 +120,7 @@ impl Redaction {
     /// A text without secrets.
     pub(crate) fn text(&self, text: &str) -> String {
         let text = match text.contains("PRIVATE KEY-----") {
-            true => self.key.replace_all(text, HIDDEN),
+            true => self.private_key.replace_all(text, HIDDEN),
             false => Cow::Borrowed(text),
         };
         text.split_inclusive('\n').map(|line| self.line(line)).collect()
@@ -128,74 +128,77 @@ impl Redaction {
 
     /// Patterns are slow and logs are long: most lines have nothing that one could match.
     fn line(&self, line: &str) -> String {
-        let small = squeezed(line);
-        let has = |some: &[&str]| some.iter().any(|word| small.contains(word));
-        let speaks_of_one = self.words.iter().any(|word| small.contains(word));
+        let normalized = normalize(line);
+        let has = |needles: &[&str]| needles.iter().any(|word| normalized.contains(word));
+        let has_keyword = self.keywords.iter().any(|word| normalized.contains(word));
         let mut line = line.to_owned();
         if has(&["://"]) {
             line = self.userinfo.replace_all(&line, "${1}[hidden]@").into_owned();
         }
         if line.contains("user_") {
-            let hide =
-                |found: &regex_lite::Captures<'_>| format!("{}{}", &found[1], hidden(&found[2]));
+            let hide = |captures: &regex_lite::Captures<'_>| {
+                format!("{}{}", &captures[1], placeholder_for(&captures[2]))
+            };
             line = self.jaas_user.replace_all(&line, hide).into_owned();
         }
-        if speaks_of_one {
-            line = self.without_values(&line);
+        if has_keyword {
+            line = self.hide_secret_values(&line);
         }
         if has(&["authorization", "bearer"]) {
             line = self.authorization.replace_all(&line, "${1}[hidden]").into_owned();
         }
-        if has(&TOKENS) {
+        if has(&TOKEN_PREFIXES) {
             line = self.token.replace_all(&line, HIDDEN).into_owned();
         }
-        if self.names.is_empty() { line } else { self.renamed(&line) }
+        if self.names.is_empty() { line } else { self.replace_names(&line) }
     }
 
     /// The line without the values of what is called like a secret.
-    fn without_values(&self, line: &str) -> String {
-        let (mut told, mut rest) = (String::with_capacity(line.len()), line);
-        while let Some(found) = self.assignment.captures(rest) {
-            let value = found.get(3).expect("each match has a value");
-            told.push_str(&rest[..value.start()]);
+    fn hide_secret_values(&self, line: &str) -> String {
+        let (mut redacted, mut rest) = (String::with_capacity(line.len()), line);
+        while let Some(captures) = self.assignment.captures(rest) {
+            let value = captures.get(3).expect("each match has a value");
+            redacted.push_str(&rest[..value.start()]);
             // What seems to be the value of a place may go on with a secret: `secretName=a,password=b`.
             rest = &rest[value.start()..];
-            if self.is_secret(&found[1]) {
-                told.push_str(&hidden(value.as_str()));
+            if self.is_secret(&captures[1]) {
+                redacted.push_str(&placeholder_for(value.as_str()));
                 rest = &rest[value.len()..];
             }
         }
-        told + rest
+        redacted + rest
     }
 
     fn is_secret(&self, name: &str) -> bool {
-        let name = squeezed(name);
-        let speaks_of_one = self.words.iter().any(|word| name.contains(word));
-        speaks_of_one && !PLACES.iter().any(|place| name.ends_with(place))
+        let name = normalize(name);
+        let has_keyword = self.keywords.iter().any(|word| name.contains(word));
+        has_keyword && !REFERENCE_SUFFIXES.iter().any(|suffix| name.ends_with(suffix))
     }
 
     /// The text, with other names for topics and groups.
-    fn renamed(&self, text: &str) -> String {
+    fn replace_names(&self, text: &str) -> String {
         let phrases: Vec<_> = self.phrases.iter().filter(|(it, _)| text.contains(it)).collect();
-        let (mut renamed, mut rest) = (String::with_capacity(text.len()), text);
+        let (mut output, mut rest) = (String::with_capacity(text.len()), text);
         while let Some(first) = rest.chars().next() {
             // A sentence may end with it, and no word goes on behind it.
-            let is_end = |behind: &str| !behind.trim_start_matches('.').starts_with(is_of_word);
-            let whole = phrases.iter().find(|(it, _)| rest.strip_prefix(it).is_some_and(is_end));
-            let taken = if let Some((phrase, instead)) = whole {
-                renamed.push_str(instead);
+            let is_boundary =
+                |suffix: &str| !suffix.trim_start_matches('.').starts_with(is_name_char);
+            let matched =
+                phrases.iter().find(|(it, _)| rest.strip_prefix(it).is_some_and(is_boundary));
+            let consumed = if let Some((phrase, alias)) = matched {
+                output.push_str(alias);
                 phrase.len()
-            } else if is_of_word(first) {
-                let end = rest.find(|c: char| !is_of_word(c)).unwrap_or(rest.len());
-                renamed.push_str(&self.name(&rest[..end]));
+            } else if is_name_char(first) {
+                let end = rest.find(|c: char| !is_name_char(c)).unwrap_or(rest.len());
+                output.push_str(&self.name(&rest[..end]));
                 end
             } else {
-                renamed.push(first);
+                output.push(first);
                 first.len_utf8()
             };
-            rest = &rest[taken..];
+            rest = &rest[consumed..];
         }
-        renamed
+        output
     }
 
     /// What a topic, a group or a partition is called instead.
@@ -216,8 +219,8 @@ impl Redaction {
     pub(crate) fn facts(&self, facts: &Facts) -> Value {
         let mut value = json!(facts);
         self.value(&mut value);
-        for of in ["topics", "groups"] {
-            let Value::Object(map) = &mut value[of] else { continue };
+        for section in ["topics", "groups"] {
+            let Value::Object(map) = &mut value[section] else { continue };
             for (name, it) in std::mem::take(map) {
                 // A group's name may be any text; two that differ only in their secrets stay two.
                 let mut name = self.names.get(&name).cloned().unwrap_or_else(|| self.text(&name));
@@ -234,14 +237,14 @@ impl Redaction {
     pub(crate) fn value(&self, value: &mut Value) {
         match value {
             Value::String(text) => *text = self.text(text),
-            Value::Array(items) => self.items(items),
-            Value::Object(fields) => self.fields(fields),
+            Value::Array(items) => self.redact_array(items),
+            Value::Object(fields) => self.redact_object(fields),
             Value::Null | Value::Bool(_) | Value::Number(_) => {}
         }
     }
 
     /// A list may be a command line, where the secret stands behind its name: `--password hunter2`.
-    fn items(&self, items: &mut [Value]) {
+    fn redact_array(&self, items: &mut [Value]) {
         let mut is_secret = false;
         for item in items {
             if is_secret && let Value::String(text) = item {
@@ -253,20 +256,22 @@ impl Redaction {
         }
     }
 
-    fn fields(&self, fields: &mut Map<String, Value>) {
+    fn redact_object(&self, fields: &mut Map<String, Value>) {
         // Who has changed which field: longer than the object, and nobody asks.
         fields.remove("managedFields");
         for (name, value) in fields.iter_mut() {
             match (name.as_str(), value) {
-                ("annotations", Value::Object(annotations)) => self.annotations(annotations),
-                ("env" | "httpHeaders", Value::Array(all)) => all.iter_mut().for_each(hide_value),
+                ("annotations", Value::Object(annotations)) => self.redact_annotations(annotations),
+                ("env" | "httpHeaders", Value::Array(entries)) => {
+                    entries.iter_mut().for_each(hide_value)
+                }
                 (name, Value::String(text)) if self.is_secret(name) => HIDDEN.clone_into(text),
                 (_, value) => self.value(value),
             }
         }
     }
 
-    fn annotations(&self, annotations: &mut Map<String, Value>) {
+    fn redact_annotations(&self, annotations: &mut Map<String, Value>) {
         annotations.remove(LAST_APPLIED);
         // It repeats the pod template as text, with the values of its variables.
         annotations.remove(operator::cluster::render::POOL_ANNOTATION);
@@ -280,16 +285,16 @@ impl Redaction {
 }
 
 /// Whether a topic's name may have it.
-fn is_of_word(c: char) -> bool {
+fn is_name_char(c: char) -> bool {
     c.is_ascii_alphanumeric() || "._-".contains(c)
 }
 
 /// What stands for a value: in the same quotes, or with what closes a list.
-fn hidden(value: &str) -> String {
+fn placeholder_for(value: &str) -> String {
     let quote = ["\\\"", "\"", "'"].into_iter().find(|quote| value.starts_with(quote));
-    let behind =
+    let suffix =
         quote.unwrap_or_else(|| &value[value.trim_end_matches([',', ';', ')', ']', '}']).len()..]);
-    format!("{}{HIDDEN}{behind}", quote.unwrap_or_default())
+    format!("{}{HIDDEN}{suffix}", quote.unwrap_or_default())
 }
 
 fn hide_value(variable: &mut Value) {
@@ -299,7 +304,7 @@ fn hide_value(variable: &mut Value) {
 }
 
 /// In small letters and without what divides words, so that `ACCESS_KEY` and `access-key` are one.
-fn squeezed(text: &str) -> String {
+fn normalize(text: &str) -> String {
     text.chars().filter(|c| !"_-. ".contains(*c)).map(|c| c.to_ascii_lowercase()).collect()
 }
 
@@ -312,7 +317,7 @@ mod tests {
     }
 
     #[test]
-    fn a_text_keeps_what_is_no_secret() {
+    fn text_without_secrets_is_unchanged() {
         let text = "klamm.tier.bucket=s3://bucket/prefix topic=orders offset=7 at 10:20:30\n\
                     {\"partition\":\"orders-0\",\"secretName\":\"bucket-keys\"} PLAINTEXT://b-1:9092\n\
                     klamm.tier.credentials.dir=/etc/klamm-bucket/keys 1@b-1:9090,2@b-2:9090";
@@ -320,7 +325,7 @@ mod tests {
     }
 
     #[test]
-    fn a_text_loses_its_secrets_wherever_they_stand() {
+    fn secrets_are_hidden_in_every_notation() {
         for (text, expected) in [
             ("s3://AKEY:hunter2@bucket/x", "s3://[hidden]@bucket/x"),
             ("s3://AKEY:hun/ter2/bPx@bucket/x", "s3://[hidden]@bucket/x"),
@@ -350,7 +355,7 @@ mod tests {
     }
 
     #[test]
-    fn an_object_of_kubernetes_loses_what_others_put_there() {
+    fn kubernetes_objects_are_redacted() {
         let mut object = json!({
             "metadata": {
                 "name": "demo-0",
@@ -380,34 +385,36 @@ mod tests {
     }
 
     #[test]
-    fn a_group_loses_the_secret_in_its_name() {
+    fn secret_in_a_group_id_is_hidden() {
         let names = ["shop?token=hunter2", "shop?token=hunter3"];
         let groups = names.map(|name| (name.to_owned(), Default::default())).into();
-        let told = plain().facts(&Facts { groups, ..Default::default() });
-        assert!(!told.to_string().contains("hunter"), "{told}");
-        assert_eq!(told["groups"].as_object().unwrap().len(), 2);
+        let redacted = plain().facts(&Facts { groups, ..Default::default() });
+        assert!(!redacted.to_string().contains("hunter"), "{redacted}");
+        assert_eq!(redacted["groups"].as_object().unwrap().len(), 2);
     }
 
     #[test]
-    fn a_group_is_renamed_whatever_its_name_is_made_of() {
+    fn group_ids_with_special_characters_are_aliased() {
         let groups = ["acme:billing", "acme:billing/eu", "say \"hi\"", "shop?token=hunter2"];
-        let redaction = Redaction::new(numbered(["orders"].into_iter(), groups.into_iter()));
+        let redaction =
+            Redaction::new(numbered_aliases(["orders"].into_iter(), groups.into_iter()));
         let text = r#"acme:billing/eu, acme:billing read orders {group="say \"hi\""} shop?token=hunter2 too"#;
         let expected = r#"group-2, group-1 read topic-1 {group="group-3"} group-4 too"#;
         assert_eq!(redaction.text(text), expected);
     }
 
     #[test]
-    fn names_of_topics_and_groups_become_numbers() {
-        let names = numbered(["orders", "payments"].into_iter(), ["shop", "orders"].into_iter());
+    fn topic_and_group_names_are_replaced_by_numbered_aliases() {
+        let names =
+            numbered_aliases(["orders", "payments"].into_iter(), ["shop", "orders"].into_iter());
         let redaction = Redaction::new(names);
         let text = "shop reads orders-0 and payments. Not borders; Topic default/orders\n";
         let expected = "group-1 reads topic-1-0 and topic-2. Not borders; Topic default/topic-1\n";
         assert_eq!(redaction.text(text), expected);
         let topics = [("orders".to_owned(), Default::default())].into();
         let facts = Facts { topics, ..Default::default() };
-        let told = redaction.facts(&facts);
-        assert!(told["topics"]["topic-1"]["partitions"].is_object(), "{told}");
+        let redacted = redaction.facts(&facts);
+        assert!(redacted["topics"]["topic-1"]["partitions"].is_object(), "{redacted}");
     }
 
     #[test]

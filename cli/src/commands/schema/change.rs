@@ -78,7 +78,7 @@ fn reference(text: &str) -> Result<Value, String> {
 impl Candidate {
     fn body(&self) -> Result<Value, Failure> {
         let schema = user_file::text(&self.file).map_err(Failure::new)?;
-        if let Some(body) = self.unwrapped(&schema) {
+        if let Some(body) = self.parse_rest_body(&schema) {
             return Ok(body);
         }
         let extension = self.file.extension().unwrap_or_default().to_ascii_lowercase();
@@ -98,14 +98,17 @@ impl Candidate {
     }
 
     /// Reads a REST body, or the output of `schema get -o json`. As a JSON Schema, it would accept everything.
-    fn unwrapped(&self, file: &str) -> Option<Value> {
-        let found: Value = serde_json::from_str(file).ok()?;
-        if !found["schema"].is_string() || !found["type"].is_null() || !found["$schema"].is_null() {
+    fn parse_rest_body(&self, file: &str) -> Option<Value> {
+        let document: Value = serde_json::from_str(file).ok()?;
+        if !document["schema"].is_string()
+            || !document["type"].is_null()
+            || !document["$schema"].is_null()
+        {
             return None;
         }
         let mut body = json!({});
         for name in ["schema", "schemaType", "references", "metadata", "ruleSet"] {
-            body[name] = found[name].clone();
+            body[name] = document[name].clone();
         }
         if body["schemaType"].is_null() {
             body["schemaType"] = json!(self.format);
@@ -125,13 +128,14 @@ pub(super) async fn register(
     RegisterArgs { compatibility, candidate }: &RegisterArgs,
 ) -> Result<(), Failure> {
     let (body, admin, subject) = (candidate.body()?, candidate.common.admin()?, &candidate.subject);
-    let found = match compatibility {
+    let response = match compatibility {
         Some(level) => register_at_level(&admin, candidate, &body, level).await?,
         None => admin.registry("POST", &candidate.target(), &body).await?,
     };
-    candidate
-        .common
-        .print(&found, &format!("{subject}: version {}, id {}", found["version"], found["id"]))
+    candidate.common.print(
+        &response,
+        &format!("{subject}: version {}, id {}", response["version"], response["id"]),
+    )
 }
 
 /// Changes the subject's compatibility level only if the registration succeeds.
@@ -142,17 +146,17 @@ async fn register_at_level(
     level: &str,
 ) -> Result<Value, Failure> {
     // This fails for an invalid schema, but not for an incompatible one.
-    let test = format!("/compatibility{}/latest", versions_path(&candidate.subject));
-    admin.registry("POST", &test, body).await?;
+    let check_path = format!("/compatibility{}/latest", versions_path(&candidate.subject));
+    admin.registry("POST", &check_path, body).await?;
     let config = format!("/config/{}", escape(&candidate.subject));
-    let (undo, previous) = match admin.registry("GET", &config, &Value::Null).await {
+    let (rollback_method, previous) = match admin.registry("GET", &config, &Value::Null).await {
         Err(error) if error.code() == Some(40408) => ("DELETE", Value::Null),
-        found => ("PUT", json!({"compatibility": found?["compatibilityLevel"]})),
+        response => ("PUT", json!({"compatibility": response?["compatibilityLevel"]})),
     };
     admin.registry("PUT", &config, &json!({"compatibility": level})).await?;
     let registered = admin.registry("POST", &candidate.target(), body).await;
     if registered.is_err()
-        && let Err(error) = admin.registry(undo, &config, &previous).await
+        && let Err(error) = admin.registry(rollback_method, &config, &previous).await
     {
         output::warning(format_args!("the compatibility level stays at {level}: {error}"));
     }
@@ -162,15 +166,15 @@ async fn register_at_level(
 pub(super) async fn check(candidate: &Candidate) -> Result<(), Failure> {
     let (body, target) =
         (candidate.body()?, format!("/compatibility{}&verbose=true", candidate.target()));
-    let found = candidate.common.admin()?.registry("POST", &target, &body).await?;
-    let result = json!({"compatible": found["is_compatible"], "messages": found["messages"]});
+    let response = candidate.common.admin()?.registry("POST", &target, &body).await?;
+    let result = json!({"compatible": response["is_compatible"], "messages": response["messages"]});
     if result["compatible"] == true {
         return candidate.common.print(&result, "compatible");
     }
     if candidate.common.output == Format::Json {
         output::json(&result)?;
     }
-    Err(Failure::new(text(&found["messages"][0])))
+    Err(Failure::new(text(&response["messages"][0])))
 }
 
 pub(super) async fn delete(
@@ -181,6 +185,6 @@ pub(super) async fn delete(
     let deleted = common.admin()?.registry("DELETE", &target, &Value::Null).await?;
     let versions = deleted.as_array().cloned().unwrap_or_else(|| vec![deleted]);
     let action = if *permanent { "permanently deleted" } else { "soft-deleted" };
-    let line = format!("{subject}: {action} {}", output::counted(versions.len(), "version"));
+    let line = format!("{subject}: {action} {}", output::pluralize(versions.len(), "version"));
     common.print(&json!({"subject": subject, "versions": versions}), &line)
 }

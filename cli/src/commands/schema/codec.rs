@@ -15,7 +15,7 @@ use crate::failure::Failure;
 use crate::output;
 
 /// The cache is emptied at this many schemas.
-const CACHED_MAX: usize = 1000;
+const MAX_CACHED_SCHEMAS: usize = 1000;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct EncodeArgs {
@@ -66,16 +66,16 @@ impl Encoder {
         {
             let Some(subject) = subject else { continue };
             let subject = if subject.is_empty() { &setting.subject } else { subject };
-            let found = get(&admin, &format!("{}/latest", versions_path(subject))).await?;
-            if !found["ruleSet"].is_null() {
+            let response = get(&admin, &format!("{}/latest", versions_path(subject))).await?;
+            if !response["ruleSet"].is_null() {
                 return Err(Failure::new(format!(
                     "subject {subject} has rules, which only serializers execute"
                 ))
                 .hint("produce with one of Confluent's serializers"));
             }
             *slot = Some((
-                serde_json::from_value(found["id"].clone()).map_err(Failure::new)?,
-                load(&admin, &found).await?,
+                serde_json::from_value(response["id"].clone()).map_err(Failure::new)?,
+                load(&admin, &response).await?,
             ));
         }
         if let (Some((_, schema)), Some(message)) = (&schemas[1], &args.message)
@@ -107,13 +107,13 @@ impl Encoder {
             self.schemas.iter().zip(self.are_plain).zip(parts)
         {
             if let (Some((id, schema)), Some(data)) = (schema, data) {
-                let failed = |error| {
+                let encode_error = |error| {
                     Failure::new(format!(
                         "cannot encode the {part} of record {}: {error}",
                         self.records
                     ))
                 };
-                let encoded = schema.encode(*id, message, data).map_err(failed)?;
+                let encoded = schema.encode(*id, message, data).map_err(encode_error)?;
                 if !is_plain {
                     *data = encoded.into();
                 }
@@ -201,9 +201,9 @@ impl Decoder {
             let target = format!("/schemas/{kind}/{id}?subject={}", escape(&key.0));
             let schema = match self.admin.registry("GET", &target, &Value::Null).await {
                 Err(error) if error.code() == Some(40403) => None,
-                found => Some(load(&self.admin, &found?).await?),
+                response => Some(load(&self.admin, &response?).await?),
             };
-            if self.schemas.len() >= CACHED_MAX {
+            if self.schemas.len() >= MAX_CACHED_SCHEMAS {
                 self.schemas.clear();
             }
             self.schemas.insert(key.clone(), schema);
@@ -226,8 +226,8 @@ async fn validation(admin: &Admin, topic: &str) -> [Validation; 2] {
     let settings = admin.describe_configs(&resource, false).await.unwrap_or_default();
     ["key", "value"].map(|part| {
         let setting = |name| {
-            let found = settings.get(&format!("klamm.schema.{part}.{name}"));
-            found.and_then(|it| it.value.clone()).filter(|it| !it.is_empty())
+            let entry = settings.get(&format!("klamm.schema.{part}.{name}"));
+            entry.and_then(|it| it.value.clone()).filter(|it| !it.is_empty())
         };
         Validation {
             is_plain: setting("validation").as_deref() == Some("json"),
@@ -237,29 +237,29 @@ async fn validation(admin: &Admin, topic: &str) -> [Validation; 2] {
 }
 
 /// Parses a schema that the registry returned.
-async fn load(admin: &Admin, found: &Value) -> Result<Schema, Failure> {
+async fn load(admin: &Admin, response: &Value) -> Result<Schema, Failure> {
     let mut referenced = Vec::new();
-    resolve(admin, found, &mut BTreeSet::new(), &mut referenced).await?;
+    resolve(admin, response, &mut BTreeSet::new(), &mut referenced).await?;
     let dependencies: Vec<_> =
         referenced.iter().map(|(name, it)| (name.as_str(), text(&it["schema"]))).collect();
-    let format = serde_json::from_value(found["schemaType"].clone()).map_err(Failure::new)?;
-    Schema::parse(format, text(&found["schema"]), &dependencies).map_err(Failure::new)
+    let format = serde_json::from_value(response["schemaType"].clone()).map_err(Failure::new)?;
+    Schema::parse(format, text(&response["schema"]), &dependencies).map_err(Failure::new)
 }
 
 async fn resolve(
     admin: &Admin,
     schema: &Value,
-    seen: &mut BTreeSet<String>,
+    visited: &mut BTreeSet<String>,
     out: &mut Vec<(String, Value)>,
 ) -> Result<(), Failure> {
     for reference in items(&schema["references"]) {
         let (name, path) =
             (text(&reference["name"]).to_owned(), versions_path(text(&reference["subject"])));
-        if seen.insert(name.clone()) {
-            let found =
+        if visited.insert(name.clone()) {
+            let response =
                 get(admin, &format!("{path}/{}?deleted=true", reference["version"])).await?;
-            Box::pin(resolve(admin, &found, seen, out)).await?;
-            out.push((name, found));
+            Box::pin(resolve(admin, &response, visited, out)).await?;
+            out.push((name, response));
         }
     }
     Ok(())

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use super::source::{Source, SourceArgs};
 use super::{Common, get, items, text, versions_path};
 use crate::failure::Failure;
-use crate::output::{self, counted};
+use crate::output::{self, pluralize};
 use crate::session;
 
 /// The settings that are copied, with their names in a response and in a request.
@@ -53,7 +53,7 @@ pub(super) async fn run(args: &ImportArgs) -> Result<(), Failure> {
     let skipped = remove_unsupported(&mut contents, level.unwrap_or(FEATURE_LEVEL_MAX));
     skipped.iter().for_each(|it| output::warning(output::printable(it)));
     if !skipped.is_empty() && !args.skip_unsupported {
-        let count = counted(skipped.len(), "version");
+        let count = pluralize(skipped.len(), "version");
         return Err(Failure::new(format!("{count} cannot be imported, so nothing was changed"))
             .hint("use --skip-unsupported to import the others"));
     }
@@ -64,7 +64,7 @@ pub(super) async fn run(args: &ImportArgs) -> Result<(), Failure> {
     }
     let written = tokio::select! {
         biased;
-        _ = session::stop_asked() => Err(Failure::new("the import was interrupted")),
+        _ = session::shutdown_signal() => Err(Failure::new("the import was interrupted")),
         written = write(&admin, &contents) => written,
     };
     let restored = admin.registry("PUT", "/mode", &previous).await;
@@ -76,7 +76,7 @@ pub(super) async fn run(args: &ImportArgs) -> Result<(), Failure> {
         output::warning(format_args!("modes were not copied: {}", output::printable(&subjects)));
     }
     let count = contents.versions.len();
-    let mut line = format!("imported {}", counted(count, "version"));
+    let mut line = format!("imported {}", pluralize(count, "version"));
     if !skipped.is_empty() {
         line += &format!(", skipped {}", skipped.len());
     }
@@ -106,12 +106,12 @@ async fn read(source: &Source) -> Result<Contents, Failure> {
     for subject in subjects.iter().map(text) {
         let (path, escaped) = (versions_path(subject), escape(subject));
         // In this order, a version that is registered meanwhile is not taken for a deleted one.
-        let (all, live) =
+        let (all_versions, live_versions) =
             (source.get(&format!("{path}?deleted=true")).await?, source.get(&path).await?);
-        for number in items(&all) {
+        for number in items(&all_versions) {
             versions.push((
                 source.get(&format!("{path}/{number}?deleted=true")).await?,
-                !items(&live).contains(number),
+                !items(&live_versions).contains(number),
             ));
         }
         configs.push((Some(subject.to_owned()), source.get(&format!("/config/{escaped}")).await?));
@@ -122,33 +122,33 @@ async fn read(source: &Source) -> Result<Contents, Failure> {
 
 /// Not every registry has modes, and they only cause a warning.
 async fn read_only_mode(source: &Source, subject: &str) -> Option<String> {
-    let found = source.get(&format!("/mode/{}", escape(subject))).await.ok()?;
-    let mode = text(&found["mode"]);
+    let response = source.get(&format!("/mode/{}", escape(subject))).await.ok()?;
+    let mode = text(&response["mode"]);
     mode.starts_with("READONLY").then(|| format!("{subject} ({mode})"))
 }
 
 /// Versions with a reference that the other registry lacks come last.
 fn in_reference_order(mut pending: Vec<(Value, bool)>) -> Vec<(Value, bool)> {
-    let (mut ordered, mut placed) = (Vec::new(), BTreeSet::new());
+    let (mut ordered, mut ordered_keys) = (Vec::new(), BTreeSet::new());
     loop {
         let before = ordered.len();
         ordered.extend(pending.extract_if(.., |(it, _)| {
             let context = split_subject(text(&it["subject"])).0;
-            items(&it["references"]).iter().all(|it| placed.contains(&key(context, it)))
+            items(&it["references"]).iter().all(|it| ordered_keys.contains(&key(context, it)))
         }));
         if ordered.len() == before {
             ordered.append(&mut pending);
             return ordered;
         }
-        placed.extend(ordered[before..].iter().map(|(it, _)| key("", it)));
+        ordered_keys.extend(ordered[before..].iter().map(|(it, _)| key("", it)));
     }
 }
 
 /// The context, subject and number of a version, or of a reference in `context`.
 fn key(context: &str, version: &Value) -> (String, String, Option<i64>) {
     let subject = text(&version["subject"]);
-    let (own, name) = split_subject(subject);
-    let context = if name == subject { context } else { own };
+    let (subject_context, name) = split_subject(subject);
+    let context = if name == subject { context } else { subject_context };
     (context.to_owned(), name.to_owned(), version["version"].as_i64())
 }
 
@@ -177,15 +177,15 @@ fn remove_unsupported(contents: &mut Contents, feature_level: i16) -> Vec<String
     };
     apply("PUT", "/mode".to_owned(), &json!({"mode": "IMPORT"}));
     contents.versions.retain(|(version, _)| {
-        let refusal = apply("POST", versions_path(text(&version["subject"])), version);
-        refusal.map(|it| reasons.push(format!("cannot import {}: {it}", name(version)))).is_none()
+        let error = apply("POST", versions_path(text(&version["subject"])), version);
+        error.map(|it| reasons.push(format!("cannot import {}: {it}", name(version)))).is_none()
     });
     let subjects = contents.versions.iter().map(|(it, _)| text(&it["subject"]));
-    let kept: BTreeSet<&str> = subjects.flat_map(|it| [it, split_subject(it).0]).collect();
+    let retained: BTreeSet<&str> = subjects.flat_map(|it| [it, split_subject(it).0]).collect();
     let is_context = |name: &str| feature_level >= 2 && split_subject(name).1.is_empty();
-    contents
-        .configs
-        .retain(|(name, _)| name.as_deref().is_none_or(|it| kept.contains(it) || is_context(it)));
+    contents.configs.retain(|(name, _)| {
+        name.as_deref().is_none_or(|it| retained.contains(it) || is_context(it))
+    });
     reasons
 }
 
@@ -211,15 +211,15 @@ async fn write(admin: &Admin, contents: &Contents) -> Result<(), Failure> {
         let Value::Object(config) = config else { continue };
         let path =
             subject.as_ref().map_or("/config".to_owned(), |it| format!("/config/{}", escape(it)));
-        let mut copied = json!({});
+        let mut settings = json!({});
         for (key, value) in config.iter().filter(|(_, it)| !it.is_null()) {
             match SETTINGS.iter().find(|it| it.0 == key) {
-                Some((_, name)) => copied[name] = value.clone(),
+                Some((_, name)) => settings[name] = value.clone(),
                 None if *value == false => {}
                 None => output::warning(output::printable(&format!("{path}: {key} is not copied"))),
             }
         }
-        admin.registry("PUT", &path, &copied).await?;
+        admin.registry("PUT", &path, &settings).await?;
     }
     Ok(())
 }
@@ -266,7 +266,8 @@ mod tests {
             .map(|it| (it.map(str::to_owned), json!({})));
         let mut contents = Contents { versions, configs: configs.into(), modes: Vec::new() };
         assert_eq!(remove_unsupported(&mut contents, FEATURE_LEVEL_MAX).len(), 3);
-        let kept: Vec<_> = contents.versions.iter().map(|(it, _)| text(&it["subject"])).collect();
-        assert_eq!((kept, contents.configs.len()), (vec![":.c:s", "good", ":.c:user"], 3));
+        let retained: Vec<_> =
+            contents.versions.iter().map(|(it, _)| text(&it["subject"])).collect();
+        assert_eq!((retained, contents.configs.len()), (vec![":.c:s", "good", ":.c:user"], 3));
     }
 }

@@ -43,10 +43,10 @@ pub(super) async fn list(args: &ListArgs) -> Result<(), Failure> {
             Value::String(subject) => format!("{}/latest", versions_path(subject)),
             version => format!("{listing}/{version}"),
         };
-        let found = get(&admin, &(path + &query)).await?;
+        let response = get(&admin, &(path + &query)).await?;
         let ([subject, version, id, format], deleted) = (
-            ["subject", "version", "id", "schemaType"].map(|key| &found[key]),
-            found["deleted"] == true,
+            ["subject", "version", "id", "schemaType"].map(|key| &response[key]),
+            response["deleted"] == true,
         );
         table.row([
             text(subject),
@@ -71,10 +71,10 @@ pub(super) async fn print_schema(args: &GetArgs) -> Result<(), Failure> {
         (Some(subject), None) => format!("{}/latest", versions_path(subject)),
         (None, _) => format!("/schemas/ids/{}", args.id.unwrap_or_default()),
     };
-    let found = get(&args.common.admin()?, &target).await?;
-    let schema = text(&found["schema"]).trim_end();
+    let response = get(&args.common.admin()?, &target).await?;
+    let schema = text(&response["schema"]).trim_end();
     if args.common.output == Format::Json {
-        output::json(&found)
+        output::json(&response)
     } else if std::io::stdout().is_terminal() {
         output::line(output::printable_lines(schema))
     } else {

@@ -11,7 +11,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use client::{Admin, Error};
-use diagnostics::facts::{self, Facts, rows, standing};
+use diagnostics::facts::{self, Facts, rows, status};
 use serde_json::json;
 
 use crate::failure::Failure;
@@ -19,20 +19,20 @@ use crate::options::{self, Connect};
 use crate::output::{self, Format, FormatParser};
 use crate::screen::Screen;
 use crate::session;
-use desk::{Desk, View};
-use keys::Keys;
+use keyboard::Keyboard;
+use view_state::{View, ViewState};
 
-mod desk;
-mod keys;
-mod sheet;
+mod keyboard;
+mod sortable_table;
+mod view_state;
 
 /// How often keys are read and the screen is drawn.
-const DRAW_EVERY: Duration = Duration::from_millis(100);
+const DRAW_INTERVAL: Duration = Duration::from_millis(100);
 /// A look at a large cluster takes long: at least so many times that are left between two.
-const REST: u32 = 4;
+const IDLE_FACTOR: u32 = 4;
 /// Rates are over so long, if it was looked for so long: most consumers commit every five seconds, and would seem to
 /// stand still in between.
-const RATES_OVER: Duration = Duration::from_secs(10);
+const RATE_WINDOW: Duration = Duration::from_secs(10);
 
 /// Show live activity of brokers, topics and groups.
 #[derive(Debug, clap::Args)]
@@ -64,42 +64,44 @@ pub(crate) struct TopArgs {
 /// Shows it.
 pub(crate) fn run(args: &TopArgs) -> Result<(), Failure> {
     session::run(async {
-        let looks = Looks::new(session::observer(&args.connect)?);
-        if args.once || args.output == Format::Json || !Screen::is_there() {
-            looks.take().await?;
-            looks.clock().sleep(args.every).await;
-            looks.take().await?;
-            return write(&looks.latest(), args.output);
+        let sampler = Sampler::new(session::observer(&args.connect)?);
+        if args.once || args.output == Format::Json || !Screen::is_terminal() {
+            sampler.sample().await?;
+            sampler.clock().sleep(args.every).await;
+            sampler.sample().await?;
+            return print_once(&sampler.latest(), args.output);
         }
-        looks.take().await?;
+        sampler.sample().await?;
         tokio::select! {
             biased;
-            stopped = session::stop_asked() => stopped,
-            ended = show(&looks, args.view) => ended,
-            () = looks.go_on(args.every) => Ok(()),
+            stopped = session::shutdown_signal() => stopped,
+            result = run_interactive(&sampler, args.view) => result,
+            () = sampler.run(args.every) => Ok(()),
         }
     })
 }
 
 /// One look after the other.
-struct Looks {
+struct Sampler {
     admin: Admin,
     /// What was seen, the newest last, as far back as rates go.
-    seen: RefCell<VecDeque<Facts>>,
+    samples: RefCell<VecDeque<Facts>>,
     /// Why there is none newer.
     failure: RefCell<Option<String>>,
     /// Whether somebody answers what only a Klamm is asked.
     is_klamm: Cell<bool>,
 }
 
-impl Looks {
+impl Sampler {
     fn new(admin: Admin) -> Self {
-        let (seen, failure) = (RefCell::default(), RefCell::default());
-        Self { admin, seen, failure, is_klamm: Cell::new(true) }
+        let (samples, failure) = (RefCell::default(), RefCell::default());
+        Self { admin, samples, failure, is_klamm: Cell::new(true) }
     }
 
     fn latest(&self) -> Ref<'_, Facts> {
-        Ref::map(self.seen.borrow(), |seen| seen.back().expect("nothing is shown before a look"))
+        Ref::map(self.samples.borrow(), |samples| {
+            samples.back().expect("nothing is shown before a look")
+        })
     }
 
     fn clock(&self) -> &dyn world::Clock {
@@ -107,63 +109,66 @@ impl Looks {
     }
 
     /// Looks, and compares with a look before.
-    async fn take(&self) -> Result<(), Error> {
+    async fn sample(&self) -> Result<(), Error> {
         let mut facts = facts::load(&self.admin, usize::MAX).await?;
         if self.is_klamm.get() {
-            match standing::add_brokers(&self.admin, &mut facts).await {
-                Ok(()) => standing::add_delays(&self.admin, &mut facts).await,
+            match status::add_brokers(&self.admin, &mut facts).await {
+                Ok(()) => status::add_time_lags(&self.admin, &mut facts).await,
                 // It would end the connection each time.
                 Err(Error::Disconnected { is_private: true, .. }) => self.is_klamm.set(false),
-                Err(error) => facts.lack("which brokers are down", &error),
+                Err(error) => facts.record_unknown("which brokers are down", &error),
             }
         }
-        let mut seen = self.seen.borrow_mut();
-        while seen.get(1).is_some_and(|next| next.taken + RATES_OVER <= facts.taken) {
-            seen.pop_front();
+        let mut samples = self.samples.borrow_mut();
+        while samples
+            .get(1)
+            .is_some_and(|next| next.collected_tick + RATE_WINDOW <= facts.collected_tick)
+        {
+            samples.pop_front();
         }
-        if let Some(before) = seen.front() {
+        if let Some(before) = samples.front() {
             facts.compare(before);
         }
-        seen.push_back(facts);
+        samples.push_back(facts);
         Ok(())
     }
 
     /// Looks for ever.
-    async fn go_on(&self, every: Duration) {
-        let mut took = Duration::ZERO;
+    async fn run(&self, every: Duration) {
+        let mut elapsed = Duration::ZERO;
         loop {
-            self.clock().sleep(every.max(took * REST)).await;
-            let begun = self.clock().tick();
-            let failure = self.take().await.err().map(|error| error.to_string());
+            self.clock().sleep(every.max(elapsed * IDLE_FACTOR)).await;
+            let started = self.clock().tick();
+            let failure = self.sample().await.err().map(|error| error.to_string());
             self.failure.replace(failure);
-            took = self.clock().tick().saturating_sub(begun);
+            elapsed = self.clock().tick().saturating_sub(started);
         }
     }
 }
 
 /// Draws, and does what keys say, until one says to end.
-async fn show(looks: &Looks, view: View) -> Result<(), Failure> {
-    let cannot = |error| {
+async fn run_interactive(sampler: &Sampler, view: View) -> Result<(), Failure> {
+    let to_failure = |error| {
         Failure::new(format!("cannot read the keyboard: {error}"))
             .hint("use --once for non-interactive output")
     };
-    let keys = Keys::take().map_err(cannot)?;
-    let (mut screen, mut desk) = (Screen::default(), Desk::new(view));
+    let keyboard = Keyboard::enter_raw_mode().map_err(to_failure)?;
+    let (mut screen, mut state) = (Screen::default(), ViewState::new(view));
     loop {
-        while let Some(key) = keys.pressed().map_err(cannot)? {
-            if !desk.press(key, &looks.latest()) {
+        while let Some(key) = keyboard.poll_key().map_err(to_failure)? {
+            if !state.handle_key(key, &sampler.latest()) {
                 return Ok(());
             }
         }
-        let failure = looks.failure.borrow().clone();
-        let lines = desk.lines(&looks.latest(), failure.as_deref(), Screen::size());
+        let failure = sampler.failure.borrow().clone();
+        let lines = state.lines(&sampler.latest(), failure.as_deref(), Screen::size());
         screen.draw(&lines, "make the window larger")?;
-        looks.clock().sleep(DRAW_EVERY).await;
+        sampler.clock().sleep(DRAW_INTERVAL).await;
     }
 }
 
 /// Writes all of it.
-fn write(facts: &Facts, format: Format) -> Result<(), Failure> {
+fn print_once(facts: &Facts, format: Format) -> Result<(), Failure> {
     if format == Format::Json {
         return output::json(&json!({
             "clusterId": facts.cluster_id,
@@ -173,12 +178,12 @@ fn write(facts: &Facts, format: Format) -> Result<(), Failure> {
             "unknown": facts.unknown,
         }));
     }
-    output::line(desk::head(facts))?;
+    output::line(view_state::summary_line(facts))?;
     for view in [View::Brokers, View::Topics, View::Groups] {
-        let sheet = view.sheet(facts);
-        if sheet.len() > 0 {
+        let table = view.table(facts);
+        if table.len() > 0 {
             output::line("")?;
-            sheet.part(0, sheet.len()).0.print()?;
+            table.slice(0, table.len()).0.print()?;
         }
     }
     facts.unknown.iter().for_each(|it| output::note(format_args!("could not check {it}")));

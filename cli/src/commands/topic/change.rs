@@ -2,12 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use client::admin::{ConfigResource, NewTopic, OffsetAt};
+use client::admin::{ConfigResource, NewTopic, OffsetSpec};
 use client::{Isolation, TopicPartition};
 
-use super::checked;
 use super::internal::Confirmation;
 use super::select::{self, Patterns};
+use super::validated_config;
 use crate::commands::consume::start;
 use crate::failure::Failure;
 use crate::options::Connect;
@@ -39,7 +39,7 @@ pub(super) struct CreateArgs {
 }
 
 pub(super) fn create(args: &CreateArgs) -> Result<(), Failure> {
-    let configs = checked(&args.config)?;
+    let configs = validated_config(&args.config)?;
     session::run(async {
         let admin = session::admin(&args.connect)?;
         for name in &args.topics {
@@ -89,15 +89,15 @@ pub(super) struct AlterArgs {
 }
 
 pub(super) fn alter(args: &AlterArgs) -> Result<(), Failure> {
-    let changes = crate::options::config_changes(checked(&args.set)?, &args.unset)?;
+    let changes = crate::options::config_changes(validated_config(&args.set)?, &args.unset)?;
     if !args.dry_run && changes.contains_key("cleanup.policy") {
         args.confirmation.check(&args.topic, "changing its cleanup policy")?;
     }
     session::run(async {
         let resource = ConfigResource::Topic(args.topic.clone());
         session::admin(&args.connect)?.alter_configs(&resource, &changes, args.dry_run).await?;
-        let done = if args.dry_run { "would be altered" } else { "altered" };
-        output::line(format_args!("{} {done}", args.topic))
+        let outcome = if args.dry_run { "would be altered" } else { "altered" };
+        output::line(format_args!("{} {outcome}", args.topic))
     })
 }
 
@@ -120,8 +120,8 @@ pub(super) fn add_partitions(args: &AddPartitionsArgs) -> Result<(), Failure> {
     session::run(async {
         let admin = session::admin(&args.connect)?;
         admin.create_partitions(&args.topic, args.to, args.dry_run).await?;
-        let done = if args.dry_run { "would have" } else { "has" };
-        output::line(format_args!("{} {done} {} partitions", args.topic, args.to))
+        let outcome = if args.dry_run { "would have" } else { "has" };
+        output::line(format_args!("{} {outcome} {} partitions", args.topic, args.to))
     })
 }
 
@@ -146,9 +146,11 @@ pub(super) fn trim(args: &TrimArgs) -> Result<(), Failure> {
     args.confirmation.check(&args.topic, "trimming it")?;
     session::run(async {
         let admin = session::admin(&args.connect)?;
-        let of = start::partitions(&admin, &args.topic, &args.partition).await?;
-        let before = start::resolve(&admin, args.before, &of, Isolation::Uncommitted).await?;
-        let ends = admin.list_offsets(OffsetAt::Latest, &of, Isolation::Uncommitted).await?;
+        let partitions = start::partitions(&admin, &args.topic, &args.partition).await?;
+        let before =
+            start::resolve(&admin, args.before, &partitions, Isolation::Uncommitted).await?;
+        let ends =
+            admin.list_offsets(OffsetSpec::Latest, &partitions, Isolation::Uncommitted).await?;
         for (partition, offset) in &before {
             let end = ends.get(partition).map_or(0, |end| end.offset);
             if *offset > end {

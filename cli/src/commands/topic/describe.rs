@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use client::admin::{ConfigResource, ConfigSource, OffsetAt};
+use client::admin::{ConfigResource, ConfigSource, OffsetSpec};
 use client::{Admin, Isolation, TopicPartition};
 use serde::Serialize;
 
@@ -33,7 +33,7 @@ pub(super) struct DescribeArgs {
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Described {
+struct TopicDetails {
     name: String,
     id: String,
     internal: bool,
@@ -63,30 +63,32 @@ struct ConfigRow {
 
 pub(super) fn run(args: &DescribeArgs) -> Result<(), Failure> {
     session::run(async {
-        let (admin, mut all) = (session::admin(&args.connect)?, Vec::new());
+        let (admin, mut topics) = (session::admin(&args.connect)?, Vec::new());
         for name in select::names(&admin, &args.topics, args.regex).await? {
-            all.push(describe(&admin, &name, args.all).await?);
+            topics.push(describe(&admin, &name, args.all).await?);
         }
-        match (args.output, &all[..]) {
+        match (args.output, &topics[..]) {
             (Format::Json, [only]) if !args.regex => output::json(only),
-            (Format::Json, _) => output::json(&all),
-            (Format::Text, _) => all.iter().enumerate().try_for_each(|(index, described)| {
+            (Format::Json, _) => output::json(&topics),
+            (Format::Text, _) => topics.iter().enumerate().try_for_each(|(index, details)| {
                 if index > 0 {
                     output::line("")?;
                 }
-                print(described)
+                print(details)
             }),
         }
     })
 }
 
-async fn describe(admin: &Admin, name: &str, with_defaults: bool) -> Result<Described, Failure> {
+async fn describe(admin: &Admin, name: &str, with_defaults: bool) -> Result<TopicDetails, Failure> {
     let topic = select::find(admin, name).await?;
     // A partition without a leader has no offsets to report.
-    let led = topic.partitions.iter().filter(|(_, partition)| partition.leader.is_some());
-    let of: BTreeSet<_> = led.map(|(index, _)| TopicPartition::new(name, *index)).collect();
-    let starts = admin.list_offsets(OffsetAt::Earliest, &of, Isolation::Uncommitted).await?;
-    let ends = admin.list_offsets(OffsetAt::Latest, &of, Isolation::Uncommitted).await?;
+    let with_leader = topic.partitions.iter().filter(|(_, partition)| partition.leader.is_some());
+    let partitions: BTreeSet<_> =
+        with_leader.map(|(index, _)| TopicPartition::new(name, *index)).collect();
+    let starts =
+        admin.list_offsets(OffsetSpec::Earliest, &partitions, Isolation::Uncommitted).await?;
+    let ends = admin.list_offsets(OffsetSpec::Latest, &partitions, Isolation::Uncommitted).await?;
     let resource = ConfigResource::Topic(name.to_owned());
     let settings = match admin.describe_configs(&resource, false).await {
         Err(error) if error.code() == Some(wire::ErrorCode::TopicAuthorizationFailed) => {
@@ -95,21 +97,21 @@ async fn describe(admin: &Admin, name: &str, with_defaults: bool) -> Result<Desc
         }
         settings => settings?,
     };
-    let partition = |(index, found): (&i32, &client::PartitionMetadata)| {
+    let partition = |(index, entry): (&i32, &client::PartitionMetadata)| {
         let key = TopicPartition::new(name, *index);
         PartitionRow {
             partition: *index,
-            leader: found.leader,
-            leader_epoch: found.leader_epoch,
-            replicas: found.replicas.clone(),
-            isr: found.isr.clone(),
-            start: starts.get(&key).map(|found| found.offset),
-            end: ends.get(&key).map(|found| found.offset),
+            leader: entry.leader,
+            leader_epoch: entry.leader_epoch,
+            replicas: entry.replicas.clone(),
+            isr: entry.isr.clone(),
+            start: starts.get(&key).map(|entry| entry.offset),
+            end: ends.get(&key).map(|entry| entry.offset),
         }
     };
     let shown =
         settings.into_values().filter(|s| with_defaults || s.source != ConfigSource::Default);
-    Ok(Described {
+    Ok(TopicDetails {
         name: name.to_owned(),
         id: topic.id.to_string(),
         internal: topic.is_internal,
@@ -124,28 +126,28 @@ async fn describe(admin: &Admin, name: &str, with_defaults: bool) -> Result<Desc
     })
 }
 
-fn print(described: &Described) -> Result<(), Failure> {
-    output::line(format_args!("topic {} (id {})\n", described.name, described.id))?;
+fn print(details: &TopicDetails) -> Result<(), Failure> {
+    output::line(format_args!("topic {} (id {})\n", details.name, details.id))?;
     let heading = ["PARTITION", "LEADER", "REPLICAS", "ISR", "START", "END", "RECORDS"];
     let mut table = Table::new(&heading);
     let number = |offset: Option<i64>| offset.map_or("?".to_owned(), |offset| offset.to_string());
-    for row in &described.partitions {
+    for row in &details.partitions {
         let records = row.start.zip(row.end).map(|(start, end)| end - start);
         table.row([
             row.partition.to_string(),
             row.leader.map_or("none".to_owned(), |leader| leader.to_string()),
-            ids(&row.replicas),
-            ids(&row.isr),
+            join_ids(&row.replicas),
+            join_ids(&row.isr),
             number(row.start),
             number(row.end),
             number(records),
         ]);
     }
     table.print()?;
-    if !described.config.is_empty() {
+    if !details.config.is_empty() {
         output::line("")?;
         let mut table = Table::new(&["SETTING", "VALUE", "FROM"]);
-        for row in &described.config {
+        for row in &details.config {
             let value = row.value.clone().unwrap_or_else(|| "[hidden or unset]".to_owned());
             table.row([row.name.clone(), value, row.source.clone()]);
         }
@@ -154,6 +156,6 @@ fn print(described: &Described) -> Result<(), Failure> {
     Ok(())
 }
 
-fn ids(ids: &[i32]) -> String {
+fn join_ids(ids: &[i32]) -> String {
     ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
 }

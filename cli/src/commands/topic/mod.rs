@@ -75,7 +75,7 @@ pub(crate) fn run(args: &TopicArgs) -> Result<(), Failure> {
 }
 
 /// Settings of the command line, checked before brokers are asked.
-fn checked(pairs: &[(String, String)]) -> Result<BTreeMap<String, String>, Failure> {
+fn validated_config(pairs: &[(String, String)]) -> Result<BTreeMap<String, String>, Failure> {
     let config: BTreeMap<_, _> = pairs.iter().cloned().collect();
     config::validate_topic_config(&config).map_err(Failure::usage)?;
     let rows = config.keys().filter_map(|key| config::rows::topic::find(key).ok());

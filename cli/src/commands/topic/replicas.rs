@@ -12,7 +12,7 @@ use crate::options::{Connect, Wait};
 use crate::{output, session};
 
 /// How often it is asked how far moves are.
-const LOOK_EVERY: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Move replicas to other brokers.
 #[derive(Debug, clap::Args)]
@@ -77,22 +77,23 @@ pub(super) struct ElectLeadersArgs {
     connect: Connect,
 }
 
-type Moves = BTreeMap<TopicPartition, Option<Vec<i32>>>;
+type Reassignments = BTreeMap<TopicPartition, Option<Vec<i32>>>;
 
 pub(super) fn reassign(args: &ReassignArgs) -> Result<(), Failure> {
     session::run(async {
         let admin = session::admin(&args.connect)?;
-        let mut of = start::partitions(&admin, &args.topic, &args.partition).await?;
+        let mut partitions = start::partitions(&admin, &args.topic, &args.partition).await?;
         if args.cancel && args.partition.is_empty() {
-            let moving = admin.list_moves().await?;
-            of.retain(|partition| moving.contains_key(partition));
+            let moving = admin.list_reassignments().await?;
+            partitions.retain(|partition| moving.contains_key(partition));
         }
         let to = (!args.cancel).then(|| args.to.clone());
-        let moves: Moves = of.into_iter().map(|partition| (partition, to.clone())).collect();
+        let moves: Reassignments =
+            partitions.into_iter().map(|partition| (partition, to.clone())).collect();
         if moves.is_empty() {
             return output::line(format_args!("no reassignment of {} is in progress", args.topic));
         }
-        begin(&admin, &moves, &args.wait).await
+        start_reassignments(&admin, &moves, &args.wait).await
     })
 }
 
@@ -101,32 +102,40 @@ pub(super) fn set_replicas(args: &SetReplicasArgs) -> Result<(), Failure> {
         let admin = session::admin(&args.connect)?;
         let topic = &super::select::find(&admin, &args.topic).await?;
         let brokers = admin.describe_brokers().await?;
-        let moves = admin.list_moves().await?;
+        let moves = admin.list_reassignments().await?;
         let to = usize::from(args.to);
-        let placed = placement::place(&args.topic, topic, &moves, &brokers, to);
-        let placed = placed.map_err(|error| {
+        let plan = placement::plan_replication_factor(&args.topic, topic, &moves, &brokers, to);
+        let plan = plan.map_err(|error| {
             Failure::new(error.to_string())
                 .hint("request fewer replicas, or check `klamm cluster brokers`")
         })?;
-        let moves: Moves =
-            placed.into_iter().map(|(partition, to)| (partition, Some(to))).collect();
+        let moves: Reassignments =
+            plan.into_iter().map(|(partition, to)| (partition, Some(to))).collect();
         if moves.is_empty() {
             return output::line(format_args!("{} already has {} replicas", args.topic, args.to));
         }
         if args.dry_run {
-            return moves.iter().try_for_each(|(partition, to)| line(partition, to.as_deref()));
+            return moves
+                .iter()
+                .try_for_each(|(partition, to)| print_reassignment(partition, to.as_deref()));
         }
-        begin(&admin, &moves, &args.wait).await
+        start_reassignments(&admin, &moves, &args.wait).await
     })
 }
 
-async fn begin(admin: &Admin, moves: &Moves, wait: &Wait) -> Result<(), Failure> {
-    let results = admin.move_replicas(moves).await?;
-    told(&results, |partition| line(partition, moves.get(partition).and_then(Option::as_deref)))?;
-    if wait.is_wanted { done(admin, moves, wait.within).await } else { Ok(()) }
+async fn start_reassignments(
+    admin: &Admin,
+    moves: &Reassignments,
+    wait: &Wait,
+) -> Result<(), Failure> {
+    let results = admin.alter_reassignments(moves).await?;
+    print_results(&results, |partition| {
+        print_reassignment(partition, moves.get(partition).and_then(Option::as_deref))
+    })?;
+    if wait.is_wanted { wait_for_reassignments(admin, moves, wait.within).await } else { Ok(()) }
 }
 
-fn line(partition: &TopicPartition, to: Option<&[i32]>) -> Result<(), Failure> {
+fn print_reassignment(partition: &TopicPartition, to: Option<&[i32]>) -> Result<(), Failure> {
     match to {
         None => output::line(format_args!("cancelled the reassignment of {partition}")),
         Some(to) => {
@@ -137,12 +146,12 @@ fn line(partition: &TopicPartition, to: Option<&[i32]>) -> Result<(), Failure> {
 }
 
 /// Tells what was done, then the first failure.
-fn told<T>(
+fn print_results<T>(
     results: &BTreeMap<TopicPartition, Result<T, client::Error>>,
-    line: impl Fn(&TopicPartition) -> Result<(), Failure>,
+    print_success: impl Fn(&TopicPartition) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
     for (partition, _) in results.iter().filter(|(_, result)| result.is_ok()) {
-        line(partition)?;
+        print_success(partition)?;
     }
     let mut failures = results.values().filter_map(|result| result.as_ref().err());
     let Some(first) = failures.next() else { return Ok(()) };
@@ -155,49 +164,56 @@ fn told<T>(
     })
 }
 
-async fn done(admin: &Admin, moves: &Moves, within: Duration) -> Result<(), Failure> {
+async fn wait_for_reassignments(
+    admin: &Admin,
+    moves: &Reassignments,
+    timeout: Duration,
+) -> Result<(), Failure> {
     let clock = &admin.cluster().world().clock;
-    let until = clock.tick() + within;
+    let deadline = clock.tick() + timeout;
     loop {
-        let moving: BTreeSet<TopicPartition> = admin.list_moves().await?.into_keys().collect();
-        let left = moves.keys().filter(|partition| moving.contains(partition)).count();
-        if left == 0 {
+        let moving: BTreeSet<TopicPartition> =
+            admin.list_reassignments().await?.into_keys().collect();
+        let remaining = moves.keys().filter(|partition| moving.contains(partition)).count();
+        if remaining == 0 {
             return output::line(format_args!("reassigned {} partitions", moves.len()));
         }
-        if clock.tick() >= until {
-            return Err(Failure::new(format!("timed out with {left} partitions still moving"))
-                .hint(
-                    "the reassignment continues in the background; cancel it with `klamm topic \
+        if clock.tick() >= deadline {
+            return Err(Failure::new(format!(
+                "timed out with {remaining} partitions still moving"
+            ))
+            .hint(
+                "the reassignment continues in the background; cancel it with `klamm topic \
                      reassign TOPIC --cancel`",
-                ));
+            ));
         }
-        clock.sleep(LOOK_EVERY).await;
+        clock.sleep(POLL_INTERVAL).await;
     }
 }
 
 pub(super) fn elect_leaders(args: &ElectLeadersArgs) -> Result<(), Failure> {
     session::run(async {
         let admin = session::admin(&args.connect)?;
-        let of: Option<Vec<TopicPartition>> = match &args.topic {
+        let partitions: Option<Vec<TopicPartition>> = match &args.topic {
             None => None,
             Some(topic) => {
-                let of = start::partitions(&admin, topic, &args.partition).await?;
-                Some(of.into_iter().collect())
+                let partitions = start::partitions(&admin, topic, &args.partition).await?;
+                Some(partitions.into_iter().collect())
             }
         };
         let mut results = match args.dry_run {
-            true => admin.preview_unclean_election(of.as_deref()).await?,
-            false => admin.elect_leaders(args.unclean, of.as_deref()).await?,
+            true => admin.preview_unclean_election(partitions.as_deref()).await?,
+            false => admin.elect_leaders(args.unclean, partitions.as_deref()).await?,
         };
         // Whoever leads already need not be elected.
-        let is_needless =
+        let is_not_needed =
             |error: &client::Error| error.code() == Some(wire::ErrorCode::ElectionNotNeeded);
-        results.retain(|_, result| !result.as_ref().is_err_and(is_needless));
+        results.retain(|_, result| !result.as_ref().is_err_and(is_not_needed));
         if results.is_empty() {
             return output::line("no election is needed");
         }
         let verb = if args.dry_run { "would get" } else { "has" };
-        told(&results, |partition| match &results[partition] {
+        print_results(&results, |partition| match &results[partition] {
             Ok(Some(outcome)) => {
                 output::line(format_args!("{partition} {verb} a new leader: {outcome}"))
             }

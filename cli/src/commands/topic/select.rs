@@ -38,14 +38,14 @@ impl Patterns {
 /// The names themselves, or with `is_regex` the topics that match them. There is at least one.
 pub(crate) async fn names(
     admin: &Admin,
-    given: &[String],
+    arguments: &[String],
     is_regex: bool,
 ) -> Result<Vec<String>, Failure> {
     if !is_regex {
-        return Ok(given.to_vec());
+        return Ok(arguments.to_vec());
     }
-    let topics = Patterns::parse(given)?.topics(admin).await?;
-    if topics.is_empty() { Err(no_match(given)) } else { Ok(topics) }
+    let topics = Patterns::parse(arguments)?.topics(admin).await?;
+    if topics.is_empty() { Err(no_match(arguments)) } else { Ok(topics) }
 }
 
 pub(super) fn no_match(patterns: &[String]) -> Failure {
@@ -60,7 +60,7 @@ pub(crate) async fn find(admin: &Admin, name: &str) -> Result<TopicMetadata, Fai
     }
     // This lookup fails if the topic was refused for another reason, such as a missing ACL.
     let cluster = admin.cluster();
-    cluster.forget();
+    cluster.invalidate_cache();
     cluster.retry(async || cluster.topics([name].into()).await).await?.remove(name).ok_or_else(
         || {
             Failure::new(format!("topic {name} does not exist")).hint(

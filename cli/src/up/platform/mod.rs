@@ -11,19 +11,21 @@ use client::admin::DrainMode;
 use client::{Cluster, ClusterOptions};
 use crds::cluster::ListenerStatus;
 use crds::{Cluster as Declared, Key, Kind, Resource};
-use operator::kafka::leaving as leaving_brokers;
-use operator::platform::{BrokerFailure, Event, Limits, PlatformError, Running, Working};
-use operator::security::{Active, SecurityPlatform};
+use operator::kafka::scale_down as leaving_brokers;
+use operator::platform::{
+    BrokerFailure, Event, Limits, PlatformError, PlatformFuture, RunningBrokers,
+};
+use operator::security::{ActiveSecurity, SecurityPlatform};
 use operator::{Admin, AdminError, Now, Platform};
 use serde_json::json;
 use world::World;
 use world::tasks::{Pool, blocking};
 
+use super::local_broker::{BrokerInstance, LocalBroker};
 use super::resources::Resources;
-use super::seat::{Here, Seat};
 use super::secrets::SecretFiles;
-use super::settings::{Brokers, CommandLine};
-use super::{UpArgs, data_dir_of, deletions, settings, shrink};
+use super::settings::{CommandLine, DesiredBrokers};
+use super::{UpArgs, default_data_dir, deletions, scale_down, settings};
 use crate::failure::Failure;
 use crate::status_file::{self, StatusFile};
 
@@ -36,18 +38,18 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long they try again within one pass.
 const RETRY_FOR: Duration = Duration::from_secs(2);
 /// What one machine carries.
-const BROKERS_MAX: i32 = 5;
+const MAX_BROKERS: i32 = 5;
 /// How many resources are looked at side by side.
-const SIDE_BY_SIDE: usize = 8;
+const MAX_CONCURRENT_RECONCILES: usize = 8;
 /// Holds the id of a cluster with several brokers.
-const CLUSTER_ID: &str = "cluster.id";
+const CLUSTER_ID_FILE: &str = "cluster.id";
 /// What a broker's data directory says of itself.
-const IDENTITY: &str = "meta.properties";
+const META_PROPERTIES_FILE: &str = "meta.properties";
 /// Events that are remembered for the screen.
-const EVENTS_MAX: usize = 100;
+const MAX_EVENTS: usize = 100;
 
 /// One machine.
-pub(super) struct Laptop {
+pub(super) struct LocalPlatform {
     world: World,
     data_dir: Option<PathBuf>,
     /// Settings of the command line, above those of the files.
@@ -56,7 +58,7 @@ pub(super) struct Laptop {
     /// The Cluster that was declared at the start.
     cluster: Key,
     secrets: SecretFiles,
-    active: RefCell<Active>,
+    active: RefCell<ActiveSecurity>,
     ledger_lock: tokio::sync::Mutex<()>,
     /// Makes comparing and writing a Secret atomic.
     write_lock: tokio::sync::Mutex<()>,
@@ -67,7 +69,7 @@ struct State {
     resources: Resources,
     /// Why files or documents cannot be read.
     file_errors: Vec<String>,
-    local: Option<Local>,
+    local: Option<LocalCluster>,
     /// Newest last, with the time in milliseconds.
     events: VecDeque<(i64, Event)>,
     /// How many events there were.
@@ -75,12 +77,12 @@ struct State {
 }
 
 /// The brokers of the one cluster.
-struct Local {
+struct LocalCluster {
     cluster: Key,
     dir: PathBuf,
-    asked: Brokers,
+    config: DesiredBrokers,
     /// By id; none if they could not be started.
-    seats: BTreeMap<i32, Seat>,
+    brokers: BTreeMap<i32, LocalBroker>,
     /// Those that are too many, and give away what they hold.
     leaving: BTreeSet<i32>,
     failure: Option<BrokerFailure>,
@@ -89,7 +91,7 @@ struct Local {
 }
 
 /// What a person is shown.
-pub(super) struct Shown {
+pub(super) struct Snapshot {
     pub(super) resources: Vec<Resource>,
     pub(super) unmanaged: Vec<Key>,
     pub(super) problems: Vec<String>,
@@ -100,7 +102,7 @@ pub(super) struct Shown {
     pub(super) storage_bytes: u64,
 }
 
-impl Laptop {
+impl LocalPlatform {
     /// A machine on which nothing runs yet.
     ///
     /// # Errors
@@ -126,11 +128,11 @@ impl Laptop {
             return Err(Failure::new("no file declares a Cluster")
                 .hint("add one: kind: Cluster, spec: {replicas: 1, storage: {size: 10Gi}}"));
         };
-        let dir = args.data_dir.clone().unwrap_or_else(|| data_dir_of(&cluster.name));
+        let dir = args.data_dir.clone().unwrap_or_else(|| default_data_dir(&cluster.name));
         let (cluster, secrets) = ((*cluster).clone(), SecretFiles::new(world.disk.clone(), &dir));
-        let remembered = status_file::read(&*world.disk, &dir)?.unwrap_or_default();
-        let mut resources = Resources::remembered(remembered.resources, remembered.deleted);
-        resources.declare(declared, &Now::of(&*world.clock).rfc3339());
+        let saved = status_file::read(&*world.disk, &dir)?.unwrap_or_default();
+        let mut resources = Resources::from_status(saved.resources, saved.deleted);
+        resources.declare(declared, &Now::from_clock(&*world.clock).rfc3339());
         let state = State { resources, ..State::default() };
         let data_dir = args.data_dir.clone();
         Ok(Self {
@@ -149,7 +151,7 @@ impl Laptop {
     /// Takes over what files declare now.
     pub(super) fn declare(&self, declared: BTreeMap<Key, Resource>, file_errors: Vec<String>) {
         let mut state = self.state.borrow_mut();
-        state.resources.declare(declared, &Now::of(&*self.world.clock).rfc3339());
+        state.resources.declare(declared, &Now::from_clock(&*self.world.clock).rfc3339());
         state.file_errors = file_errors;
     }
 
@@ -158,9 +160,9 @@ impl Laptop {
     pub(super) fn check_started(&self) -> Result<(), Failure> {
         let state = self.state.borrow();
         match state.local.as_ref().and_then(|local| local.failure.as_ref()) {
-            Some(BrokerFailure::Down(why)) => {
-                let failure = Failure::new(why);
-                Err(if why.contains("cannot listen") && why.contains("in use") {
+            Some(BrokerFailure::Down(reason)) => {
+                let failure = Failure::new(reason);
+                Err(if reason.contains("cannot listen") && reason.contains("in use") {
                     failure.hint(
                         "another process is using the port; choose other ports with --listen and \
                          --http",
@@ -177,16 +179,16 @@ impl Laptop {
     /// Takes what `klamm delete` asks for; whether something begins to be deleted.
     pub(super) fn take_deletions(&self) -> bool {
         let Some(dir) = self.dir() else { return false };
-        let now = Now::of(&*self.world.clock).rfc3339();
-        let asked = deletions::take(&*self.world.disk, &dir);
-        self.state.borrow_mut().resources.delete_all(asked, &now)
+        let now = Now::from_clock(&*self.world.clock).rfc3339();
+        let keys = deletions::take(&*self.world.disk, &dir);
+        self.state.borrow_mut().resources.delete_all(keys, &now)
     }
 
     /// The data directory, while our brokers hold its locks: before that it may be somebody else's.
     pub(super) fn dir(&self) -> Option<PathBuf> {
         let state = self.state.borrow();
         let local = state.local.as_ref()?;
-        local.seats.values().any(|seat| seat.here().is_some()).then(|| local.dir.clone())
+        local.brokers.values().any(|broker| broker.instance().is_some()).then(|| local.dir.clone())
     }
 
     /// The way to the broker, if it runs.
@@ -206,24 +208,24 @@ impl Laptop {
                 resources: state.resources.all(),
                 deleted: state.resources.deleted(),
                 unmanaged: state.resources.unmanaged().iter().map(ToString::to_string).collect(),
-                problems: state.resources.refused(),
+                problems: state.resources.rejected(),
                 file_errors: state.file_errors.clone(),
             }
         };
-        let (disk, path) = (self.world.disk.clone(), dir.join(status_file::NAME));
-        let shown = path.display().to_string();
+        let (disk, path) = (self.world.disk.clone(), dir.join(status_file::FILE_NAME));
+        let display_path = path.display().to_string();
         let written = blocking(&*self.world.tasks, Pool::Files, move || {
             disk.write_atomic(&path, &file.to_bytes())
         });
         written.await.map_err(|error| {
             self.state.borrow_mut().resources.set_changed();
-            format!("cannot write {shown}: {error}")
+            format!("cannot write {display_path}: {error}")
         })
     }
 
     /// Stops the brokers that run.
     pub(super) async fn stop(&self) -> Result<(), Failure> {
-        let running = self.state.borrow_mut().local.as_mut().map(Local::take_running);
+        let running = self.state.borrow_mut().local.as_mut().map(LocalCluster::take_running);
         stop_all(running.unwrap_or_default()).await.map_err(|error| {
             Failure::new(format!("unclean shutdown: {error}"))
                 .hint("the next start runs log recovery and takes longer")
@@ -231,16 +233,16 @@ impl Laptop {
     }
 
     /// What a person is shown.
-    pub(super) fn shown(&self, mut problems: Vec<String>) -> Shown {
+    pub(super) fn snapshot(&self, mut problems: Vec<String>) -> Snapshot {
         let state = self.state.borrow();
-        problems.extend(state.resources.refused());
+        problems.extend(state.resources.rejected());
         let local = state.local.as_ref();
-        let failed = local.iter().flat_map(|local| &local.seats).filter_map(|(id, seat)| {
+        let failed = local.iter().flat_map(|local| &local.brokers).filter_map(|(id, broker)| {
             let hint = format!("restart it with `klamm cluster start {id}`");
-            Some(format!("broker {id} failed: {}; hint: {hint}", seat.failure()?))
+            Some(format!("broker {id} failed: {}; hint: {hint}", broker.failure()?))
         });
         problems.extend(failed);
-        Shown {
+        Snapshot {
             resources: state.resources.all(),
             unmanaged: state.resources.unmanaged(),
             problems,
@@ -251,7 +253,12 @@ impl Laptop {
                 .unwrap_or_default(),
             dir: local.map(|local| local.dir.clone()).unwrap_or_default(),
             storage_bytes: local.map_or(0, |local| {
-                local.seats.values().filter_map(Seat::here).map(Here::storage_bytes).sum()
+                local
+                    .brokers
+                    .values()
+                    .filter_map(LocalBroker::instance)
+                    .map(BrokerInstance::storage_bytes)
+                    .sum()
             }),
         }
     }
@@ -260,35 +267,38 @@ impl Laptop {
     async fn start(
         &self,
         dir: &Path,
-        wanted: &Brokers,
-    ) -> Result<BTreeMap<i32, Seat>, BrokerFailure> {
-        if wanted.count > 1 && !self.command_line.has_ports() {
-            let why =
+        desired: &DesiredBrokers,
+    ) -> Result<BTreeMap<i32, LocalBroker>, BrokerFailure> {
+        if desired.count > 1 && !self.command_line.has_fixed_port() {
+            let reason =
                 "multiple brokers need consecutive ports; hint: give --listen a port other than 0";
-            return Err(BrokerFailure::Down(why.to_owned()));
+            return Err(BrokerFailure::Down(reason.to_owned()));
         }
-        let cluster_id = match &wanted.former {
-            Some(former) => Some(former.clone()),
-            None if wanted.count > 1 => Some(self.cluster_id(dir)?),
+        let cluster_id = match &desired.restored_cluster_id {
+            Some(restored_id) => Some(restored_id.clone()),
+            None if desired.count > 1 => Some(self.cluster_id(dir)?),
             None => None,
         };
-        let mut all = Vec::new();
-        for id in 1..=wanted.count {
-            let settings = settings::of_broker(
+        let mut all_settings = Vec::new();
+        for id in 1..=desired.count {
+            let settings = settings::broker_settings(
                 dir,
                 id,
                 cluster_id.as_deref(),
-                wanted,
+                desired,
                 crate::environment::variables(),
                 &self.command_line,
             );
-            all.push(settings.map_err(|error| BrokerFailure::InvalidConfig(error.to_string()))?);
+            all_settings
+                .push(settings.map_err(|error| BrokerFailure::InvalidConfig(error.to_string()))?);
         }
-        for warning in all.iter().take(1).flat_map(config::Settings::warnings) {
+        for warning in all_settings.iter().take(1).flat_map(config::Settings::warnings) {
             tracing::warn!("{warning}");
         }
         // Together: none is ready before a majority is there.
-        let starting = all.iter().map(|settings| Here::start(&self.world, settings.clone()));
+        let starting = all_settings
+            .iter()
+            .map(|settings| BrokerInstance::start(&self.world, settings.clone()));
         let started = futures_util::future::join_all(starting).await;
         let mut running = Vec::new();
         let mut failure = None;
@@ -300,14 +310,15 @@ impl Laptop {
         }
         match failure {
             None => {
-                let seats = all.into_iter().zip(running);
-                let seats = seats.map(|(settings, here)| Seat::new(settings, here));
-                Ok((1..).zip(seats).collect())
+                let brokers = all_settings.into_iter().zip(running);
+                let brokers =
+                    brokers.map(|(settings, instance)| LocalBroker::new(settings, instance));
+                Ok((1..).zip(brokers).collect())
             }
-            Some(why) => {
+            Some(reason) => {
                 // What the others have is as they found it.
                 let _ = stop_all(running).await;
-                Err(BrokerFailure::Down(why))
+                Err(BrokerFailure::Down(reason))
             }
         }
     }
@@ -320,19 +331,21 @@ impl Laptop {
 
     /// Ends the brokers that cannot go on, as their own processes would end. The others serve on; without any,
     /// it says why.
-    pub(super) async fn end_failed(&self) -> Result<(), Failure> {
-        let (failed, why) = {
+    pub(super) async fn reap_failed(&self) -> Result<(), Failure> {
+        let (failed, reason) = {
             let mut state = self.state.borrow_mut();
             let Some(local) = state.local.as_mut() else { return Ok(()) };
-            let failed: Vec<Here> =
-                local.seats.values_mut().filter_map(Seat::take_failed).collect();
-            let is_over = !failed.is_empty() && local.seats.values().all(|it| it.here().is_none());
-            let why = local.seats.values().find_map(Seat::failure).filter(|_| is_over);
-            (failed, why.map(str::to_owned))
+            let failed: Vec<BrokerInstance> =
+                local.brokers.values_mut().filter_map(LocalBroker::take_failed).collect();
+            let all_stopped =
+                !failed.is_empty() && local.brokers.values().all(|it| it.instance().is_none());
+            let reason =
+                local.brokers.values().find_map(LocalBroker::failure).filter(|_| all_stopped);
+            (failed, reason.map(str::to_owned))
         };
-        futures_util::future::join_all(failed.into_iter().map(Here::kill)).await;
+        futures_util::future::join_all(failed.into_iter().map(BrokerInstance::kill)).await;
         let hint = "free disk space or choose another --data-dir, then start again";
-        why.map_or(Ok(()), |why| Err(Failure::new(why).or_hint(hint)))
+        reason.map_or(Ok(()), |reason| Err(Failure::new(reason).or_hint(hint)))
     }
 
     /// Stops one broker in order.
@@ -342,73 +355,81 @@ impl Laptop {
 
     /// Starts one broker again that was killed or stopped.
     pub(super) async fn start_broker(&self, id: i32) -> Result<(), String> {
-        let settings =
-            match self.with_seat(id, |seat| (seat.here().is_some(), seat.settings().clone()))? {
-                (true, _) => return Err(format!("broker {id} is already running")),
-                (false, settings) => settings,
-            };
-        let here = Here::start(&self.world, settings).await.map_err(|error| error.to_string())?;
-        self.with_seat(id, |seat| seat.put(here))
+        let settings = match self
+            .with_broker(id, |broker| (broker.instance().is_some(), broker.settings().clone()))?
+        {
+            (true, _) => return Err(format!("broker {id} is already running")),
+            (false, settings) => settings,
+        };
+        let instance = BrokerInstance::start(&self.world, settings)
+            .await
+            .map_err(|error| error.to_string())?;
+        self.with_broker(id, |broker| broker.set_instance(instance))
     }
 
-    fn take_broker(&self, id: i32) -> Result<Here, String> {
-        let away = || {
+    fn take_broker(&self, id: i32) -> Result<BrokerInstance, String> {
+        let not_running = || {
             format!("broker {id} is not running; hint: start it with `klamm cluster start {id}`")
         };
-        self.with_seat(id, Seat::take)?.ok_or_else(away)
+        self.with_broker(id, LocalBroker::take)?.ok_or_else(not_running)
     }
 
-    fn with_seat<T>(&self, id: i32, work: impl FnOnce(&mut Seat) -> T) -> Result<T, String> {
+    fn with_broker<T>(
+        &self,
+        id: i32,
+        action: impl FnOnce(&mut LocalBroker) -> T,
+    ) -> Result<T, String> {
         let mut state = self.state.borrow_mut();
-        let seat = state.local.as_mut().and_then(|local| local.seats.get_mut(&id));
-        seat.map(work).ok_or_else(|| format!("there is no broker {id}"))
+        let broker = state.local.as_mut().and_then(|local| local.brokers.get_mut(&id));
+        broker.map(action).ok_or_else(|| format!("there is no broker {id}"))
     }
 
     /// The id that all brokers of this directory share, drawn once.
     fn cluster_id(&self, dir: &Path) -> Result<String, BrokerFailure> {
-        let (disk, path) = (&self.world.disk, dir.join(CLUSTER_ID));
-        let failed = |error| BrokerFailure::Down(format!("{}: {error}", path.display()));
+        let (disk, path) = (&self.world.disk, dir.join(CLUSTER_ID_FILE));
+        let to_failure = |error| BrokerFailure::Down(format!("{}: {error}", path.display()));
         if disk.exists(&path) {
-            let bytes = disk.read(&path).map_err(failed)?;
+            let bytes = disk.read(&path).map_err(to_failure)?;
             return Ok(String::from_utf8_lossy(&bytes).trim().to_owned());
         }
         // One that began with a single broker has the id that this one drew.
-        let identity = dir.join(IDENTITY);
+        let identity = dir.join(META_PROPERTIES_FILE);
         if disk.exists(&identity) {
-            let bytes = disk.read(&identity).map_err(failed)?;
-            let said = config::properties::parse(&String::from_utf8_lossy(&bytes));
-            let id = said.ok().and_then(|said| said.get("cluster.id").cloned());
+            let bytes = disk.read(&identity).map_err(to_failure)?;
+            let properties = config::properties::parse(&String::from_utf8_lossy(&bytes));
+            let id = properties.ok().and_then(|properties| properties.get("cluster.id").cloned());
             // If there is none, the broker says what is wrong with the file.
             return Ok(id.unwrap_or_default());
         }
         let mut id = [0; 16];
-        self.world.dice.fill("cluster-id", &mut id);
+        self.world.rng.fill("cluster-id", &mut id);
         let id = wire::Uuid(id).to_string();
-        disk.create_dir_all(dir).map_err(failed)?;
-        disk.write_atomic(&path, id.as_bytes()).map_err(failed)?;
+        disk.create_dir_all(dir).map_err(to_failure)?;
+        disk.write_atomic(&path, id.as_bytes()).map_err(to_failure)?;
         Ok(id)
     }
 
     /// Whether the brokers run as wanted, and none of them is about to go.
-    fn runs(&self, wanted: &Brokers) -> bool {
+    fn is_running_as(&self, desired: &DesiredBrokers) -> bool {
         let state = self.state.borrow();
-        let is_as =
-            |it: &Local| it.asked == *wanted && !it.seats.is_empty() && it.leaving.is_empty();
-        state.local.as_ref().is_some_and(is_as)
+        let matches = |it: &LocalCluster| {
+            it.config == *desired && !it.brokers.is_empty() && it.leaving.is_empty()
+        };
+        state.local.as_ref().is_some_and(matches)
     }
 
     /// Lets so many brokers be left, without those that are too many; says whether that is done.
-    async fn fit(&self, count: i32) -> bool {
+    async fn scale_down_to(&self, count: i32) -> bool {
         let (admin, leaving, returning) = {
             let mut state = self.state.borrow_mut();
             let Some(local) = state.local.as_mut() else { return true };
             let Some(admin) = local.client.clone() else { return true };
-            local.leaving.extend(local.seats.keys().filter(|id| **id > count));
+            local.leaving.extend(local.brokers.keys().filter(|id| **id > count));
             let (leaving, returning): (BTreeSet<i32>, BTreeSet<i32>) =
                 local.leaving.iter().copied().partition(|id| *id > count);
             (admin, leaving, returning)
         };
-        let result = self.let_go(&admin, &leaving, &returning).await;
+        let result = self.remove_brokers(&admin, &leaving, &returning).await;
         let failure = result.map_err(BrokerFailure::Draining).err();
         let is_done = failure.is_none();
         self.with_local(|local| local.failure = failure);
@@ -416,68 +437,69 @@ impl Laptop {
     }
 
     /// The next step towards being without `leaving`; those who are `returning` stay after all.
-    async fn let_go(
+    async fn remove_brokers(
         &self,
         admin: &client::Admin,
         leaving: &BTreeSet<i32>,
         returning: &BTreeSet<i32>,
     ) -> Result<(), String> {
-        let told = |error: client::Error| error.to_string();
+        let to_message = |error: client::Error| error.to_string();
         for id in returning {
-            admin.drain_broker(*id, DrainMode::Nothing).await.map_err(told)?;
+            admin.drain_broker(*id, DrainMode::None).await.map_err(to_message)?;
             self.with_local(|local| local.leaving.remove(id));
         }
         if leaving.is_empty() {
             return Ok(());
         }
-        if let Some(left) = leaving_brokers::empty(admin, leaving).await.map_err(told)? {
-            return Err(left);
+        if let Some(blocker) = leaving_brokers::drain(admin, leaving).await.map_err(to_message)? {
+            return Err(blocker);
         }
         for id in leaving {
-            let here = self.with_seat(*id, Seat::take)?;
-            if let Some(here) = here {
-                here.stop().await.map_err(|error| error.to_string())?;
+            let instance = self.with_broker(*id, LocalBroker::take)?;
+            if let Some(instance) = instance {
+                instance.stop().await.map_err(|error| error.to_string())?;
             }
         }
         for id in leaving {
-            let forgotten = admin.forget_broker(*id, None).await;
+            let unregistered = admin.unregister_broker(*id, None).await;
             let is_unknown = |error: &client::Error| {
                 error.code() == Some(wire::ErrorCode::BrokerIdNotRegistered)
             };
-            if let Err(error) = forgotten
+            if let Err(error) = unregistered
                 && !is_unknown(&error)
             {
                 return Err(error.to_string());
             }
             let dir = self.with_local(|local| local.dir.clone()).unwrap_or_default();
-            shrink::set_aside(&*self.world.disk, &dir, *id).map_err(|error| error.to_string())?;
-            self.with_local(|local| (local.seats.remove(id), local.leaving.remove(id)));
+            scale_down::archive_broker_dir(&*self.world.disk, &dir, *id)
+                .map_err(|error| error.to_string())?;
+            self.with_local(|local| (local.brokers.remove(id), local.leaving.remove(id)));
         }
         Ok(())
     }
 
-    fn with_local<T>(&self, work: impl FnOnce(&mut Local) -> T) -> Option<T> {
-        self.state.borrow_mut().local.as_mut().map(work)
+    fn with_local<T>(&self, action: impl FnOnce(&mut LocalCluster) -> T) -> Option<T> {
+        self.state.borrow_mut().local.as_mut().map(action)
     }
 
     fn connect(
         &self,
-        seats: &BTreeMap<i32, Seat>,
+        brokers: &BTreeMap<i32, LocalBroker>,
         security: auth::ClientSecurity,
     ) -> client::Admin {
         let options = ClusterOptions {
-            bootstrap: addresses(seats, 0),
+            bootstrap: addresses(brokers, 0),
             client_id: "klamm-up".to_owned(),
             request_timeout: REQUEST_TIMEOUT,
             retry_for: RETRY_FOR,
-            only_bootstrap: seats.len() == 1,
+            only_bootstrap: brokers.len() == 1,
             security,
         };
         client::Admin::new(Cluster::new(self.world.clone(), options))
     }
 
-    async fn run(&self, cluster: &Key, wanted: &Brokers) -> Result<(), PlatformError> {
-        let dir = self.data_dir.clone().unwrap_or_else(|| data_dir_of(&cluster.name));
+    async fn run(&self, cluster: &Key, desired: &DesiredBrokers) -> Result<(), PlatformError> {
+        let dir = self.data_dir.clone().unwrap_or_else(|| default_data_dir(&cluster.name));
         if let Some(local) = &self.state.borrow().local
             && local.cluster != *cluster
         {
@@ -487,40 +509,45 @@ impl Laptop {
             );
             return Err(PlatformError::Failed(message));
         }
-        if self.runs(wanted) {
+        if self.is_running_as(desired) {
             return Ok(());
         }
-        if !self.fit(wanted.count).await || self.runs(wanted) {
+        if !self.scale_down_to(desired.count).await || self.is_running_as(desired) {
             return Ok(());
         }
-        let is_start = self.state.borrow().local.as_ref().is_none_or(|it| it.seats.is_empty());
-        let kept = if is_start { shrink::found(&*self.world.disk, &dir) } else { 0 };
+        let is_first_start =
+            self.state.borrow().local.as_ref().is_none_or(|it| it.brokers.is_empty());
+        let existing = if is_first_start {
+            scale_down::existing_broker_count(&*self.world.disk, &dir)
+        } else {
+            0
+        };
         // There may be more than are wanted: they run until they are drained.
-        let wanted = &Brokers { count: wanted.count.max(kept), ..wanted.clone() };
-        self.check_internal_ports(&dir, wanted)?;
+        let desired = &DesiredBrokers { count: desired.count.max(existing), ..desired.clone() };
+        self.check_internal_ports(&dir, desired)?;
         let security = self.client_security()?;
-        let running = self.state.borrow_mut().local.as_mut().map(Local::take_running);
+        let running = self.state.borrow_mut().local.as_mut().map(LocalCluster::take_running);
         let running = running.unwrap_or_default();
         if !running.is_empty() {
             tracing::info!("restarting the brokers to apply new settings");
             stop_all(running).await.map_err(|error| PlatformError::Failed(error.to_string()))?;
         }
-        let started = self.start(&dir, wanted).await;
-        let mut local = Local {
+        let started = self.start(&dir, desired).await;
+        let mut local = LocalCluster {
             cluster: cluster.clone(),
             dir,
-            asked: wanted.clone(),
-            seats: BTreeMap::new(),
+            config: desired.clone(),
+            brokers: BTreeMap::new(),
             leaving: BTreeSet::new(),
             failure: None,
             listeners: Vec::new(),
             client: None,
         };
         match started {
-            Ok(seats) => {
-                local.client = Some(self.connect(&seats, security));
-                local.listeners = listeners(&seats, wanted);
-                local.seats = seats;
+            Ok(brokers) => {
+                local.client = Some(self.connect(&brokers, security));
+                local.listeners = listeners(&brokers, desired);
+                local.brokers = brokers;
             }
             Err(failure) => local.failure = Some(failure),
         }
@@ -529,16 +556,19 @@ impl Laptop {
     }
 }
 
-impl Local {
-    fn take_running(&mut self) -> Vec<Here> {
+impl LocalCluster {
+    fn take_running(&mut self) -> Vec<BrokerInstance> {
         self.client = None;
-        std::mem::take(&mut self.seats).into_values().filter_map(|mut seat| seat.take()).collect()
+        std::mem::take(&mut self.brokers)
+            .into_values()
+            .filter_map(|mut broker| broker.take())
+            .collect()
     }
 }
 
 /// The brokers' addresses on the listener at `index`.
-fn addresses(seats: &BTreeMap<i32, Seat>, index: usize) -> Vec<String> {
-    let bound = seats.values().filter_map(|seat| seat.here()?.address(index));
+fn addresses(brokers: &BTreeMap<i32, LocalBroker>, index: usize) -> Vec<String> {
+    let bound = brokers.values().filter_map(|broker| broker.instance()?.address(index));
     bound
         .map(|address| match address.ip().is_unspecified() {
             true => format!("127.0.0.1:{}", address.port()),
@@ -547,12 +577,15 @@ fn addresses(seats: &BTreeMap<i32, Seat>, index: usize) -> Vec<String> {
         .collect()
 }
 
-fn listeners(seats: &BTreeMap<i32, Seat>, brokers: &Brokers) -> Vec<ListenerStatus> {
+fn listeners(
+    brokers: &BTreeMap<i32, LocalBroker>,
+    desired: &DesiredBrokers,
+) -> Vec<ListenerStatus> {
     let status = |index, name: &str| ListenerStatus {
         name: name.to_owned(),
-        bootstrap: addresses(seats, index).join(","),
+        bootstrap: addresses(brokers, index).join(","),
     };
-    match brokers.secured_listeners.as_slice() {
+    match desired.secured_listeners.as_slice() {
         [] => vec![status(0, "client")],
         // The internal listener comes first.
         names => (1..).zip(names).map(|(index, name)| status(index, name)).collect(),
@@ -560,18 +593,18 @@ fn listeners(seats: &BTreeMap<i32, Seat>, brokers: &Brokers) -> Vec<ListenerStat
 }
 
 /// Stops all brokers at once; tells the first failure.
-async fn stop_all(running: Vec<Here>) -> std::io::Result<()> {
-    let stopping = running.into_iter().map(Here::stop);
+async fn stop_all(running: Vec<BrokerInstance>) -> std::io::Result<()> {
+    let stopping = running.into_iter().map(BrokerInstance::stop);
     futures_util::future::join_all(stopping).await.into_iter().collect()
 }
 
-impl Platform for Laptop {
+impl Platform for LocalPlatform {
     fn limits(&self) -> Limits {
         Limits {
-            max_brokers: BROKERS_MAX,
-            side_by_side: SIDE_BY_SIDE,
-            group_figures_every: Duration::from_secs(1),
-            resync_every: Duration::from_secs(1),
+            max_brokers: MAX_BROKERS,
+            max_concurrent_reconciles: MAX_CONCURRENT_RECONCILES,
+            lag_update_interval: Duration::from_secs(1),
+            resync_period: Duration::from_secs(1),
         }
     }
 
@@ -579,33 +612,33 @@ impl Platform for Laptop {
         Rc::new(self.state.borrow().resources.managed().into_iter().collect())
     }
 
-    fn brokers(&self, cluster: &Declared) -> Option<Running> {
+    fn brokers(&self, cluster: &Declared) -> Option<RunningBrokers> {
         let key = key_of(cluster);
         let state = self.state.borrow();
         let local = state.local.as_ref().filter(|local| local.cluster == key)?;
-        let wanted = self.wanted(cluster, cluster.spec.node_count().min(BROKERS_MAX));
-        Some(Running {
-            count: local.asked.count,
-            is_as_wanted: wanted.is_ok_and(|it| it == local.asked) && local.failure.is_none(),
+        let desired = self.desired_brokers(cluster, cluster.spec.node_count().min(MAX_BROKERS));
+        Some(RunningBrokers {
+            count: local.config.count,
+            is_synced: desired.is_ok_and(|it| it == local.config) && local.failure.is_none(),
             failure: local.failure.clone(),
             listeners: local.listeners.clone(),
-            ..Running::default()
+            ..RunningBrokers::default()
         })
     }
 
-    fn run_brokers<'a>(&'a self, cluster: &'a Declared, count: i32) -> Working<'a, ()> {
+    fn run_brokers<'a>(&'a self, cluster: &'a Declared, count: i32) -> PlatformFuture<'a, ()> {
         Box::pin(async move {
-            let wanted = self.wanted(cluster, count)?;
-            self.run(&key_of(cluster), &wanted).await
+            let desired = self.desired_brokers(cluster, count)?;
+            self.run(&key_of(cluster), &desired).await
         })
     }
 
-    fn stop_brokers<'a>(&'a self, cluster: &'a Declared) -> Working<'a, ()> {
+    fn stop_brokers<'a>(&'a self, cluster: &'a Declared) -> PlatformFuture<'a, ()> {
         Box::pin(async move {
             let key = key_of(cluster);
-            let is_ours =
+            let is_this_cluster =
                 self.state.borrow().local.as_ref().is_some_and(|local| local.cluster == key);
-            if is_ours {
+            if is_this_cluster {
                 self.stop().await.map_err(|error| PlatformError::Failed(error.to_string()))?;
             }
             Ok(())
@@ -620,12 +653,12 @@ impl Platform for Laptop {
         Some(self)
     }
 
-    fn write_status<'a>(&'a self, resource: &'a Resource) -> Working<'a, ()> {
+    fn write_status<'a>(&'a self, resource: &'a Resource) -> PlatformFuture<'a, ()> {
         self.state.borrow_mut().resources.write_status(resource);
         Box::pin(async { Ok(()) })
     }
 
-    fn release<'a>(&'a self, key: &'a Key) -> Working<'a, ()> {
+    fn remove_finalizer<'a>(&'a self, key: &'a Key) -> PlatformFuture<'a, ()> {
         if key.kind == Kind::User
             && let Some(Resource::User(user)) = self.resources().get(key).map(Rc::as_ref)
             && let Err(error) = self.secrets.remove(user)
@@ -637,9 +670,9 @@ impl Platform for Laptop {
     }
 
     fn emit(&self, event: Event) {
-        tracing::debug!(resource = %event.about, reason = event.reason, "{}", event.message);
+        tracing::debug!(resource = %event.regarding, reason = event.reason, "{}", event.message);
         let mut state = self.state.borrow_mut();
-        if state.events.len() == EVENTS_MAX {
+        if state.events.len() == MAX_EVENTS {
             state.events.pop_front();
         }
         state.event_count += 1;

@@ -7,26 +7,30 @@ use std::rc::Rc;
 use auth::ClientSecurity;
 use crds::{Cluster, Key};
 use operator::AdminError;
-use operator::platform::{PlatformError, Working};
+use operator::platform::{PlatformError, PlatformFuture};
 use operator::security::settings::{Layout, broker_settings};
 use operator::security::{
-    Active, Deployment, Reports, Secret, SecurityPlatform, broker_secret_name,
+    ActiveSecurity, Deployment, Reports, Secret, SecurityPlatform, broker_secret_name,
 };
 use world::tasks::{Pool, blocking};
 
-use super::{Brokers, IDENTITY, Laptop, key_of};
+use super::{DesiredBrokers, LocalPlatform, META_PROPERTIES_FILE, key_of};
 
 /// Exists in a data directory whose brokers have registered with a separate internal listener.
 const SECURED_MARKER: &str = "secured";
 
-impl Laptop {
+impl LocalPlatform {
     /// The brokers of `cluster`, with their security settings.
-    pub(super) fn wanted(&self, cluster: &Cluster, count: i32) -> Result<Brokers, PlatformError> {
-        let mut wanted = Brokers::of(cluster, count);
-        if !cluster.spec.wants_security() {
-            return Ok(wanted);
+    pub(super) fn desired_brokers(
+        &self,
+        cluster: &Cluster,
+        count: i32,
+    ) -> Result<DesiredBrokers, PlatformError> {
+        let mut desired = DesiredBrokers::from_cluster(cluster, count);
+        if !cluster.spec.requires_security() {
+            return Ok(desired);
         }
-        let Active { tls: Some(tls), blocked: None } = &*self.active.borrow() else {
+        let ActiveSecurity { tls: Some(tls), blocked: None } = &*self.active.borrow() else {
             let blocked = self.active.borrow().blocked.clone();
             return Err(PlatformError::Invalid(
                 blocked.unwrap_or_else(|| "the brokers have no certificates".to_owned()),
@@ -39,24 +43,24 @@ impl Laptop {
             referenced_secrets: &directory,
             loopback_listeners: &[],
         };
-        wanted.config.extend(broker_settings(&cluster.spec, Some(tls), &layout));
-        wanted.secured_listeners =
+        desired.config.extend(broker_settings(&cluster.spec, Some(tls), &layout));
+        desired.secured_listeners =
             cluster.spec.client_listeners().into_iter().map(|it| it.name).collect();
-        Ok(wanted)
+        Ok(desired)
     }
 
     /// Brokers look for each other at their registered ports, which security changes.
     pub(super) fn check_internal_ports(
         &self,
         dir: &Path,
-        wanted: &Brokers,
+        desired: &DesiredBrokers,
     ) -> Result<(), PlatformError> {
         let (disk, marker) = (&self.world.disk, dir.join(SECURED_MARKER));
-        let is_secured = !wanted.secured_listeners.is_empty();
+        let is_secured = !desired.secured_listeners.is_empty();
         if disk.exists(&marker) == is_secured {
             return Ok(());
         }
-        if wanted.count > 1 && disk.exists(&dir.join(IDENTITY)) {
+        if desired.count > 1 && disk.exists(&dir.join(META_PROPERTIES_FILE)) {
             let message = "`klamm up` cannot turn security on or off for several existing brokers; \
                            hint: use a new --data-dir";
             return Err(PlatformError::Invalid(message.to_owned()));
@@ -80,12 +84,12 @@ impl Laptop {
     }
 }
 
-impl SecurityPlatform for Laptop {
+impl SecurityPlatform for LocalPlatform {
     fn read_secret<'a>(
         &'a self,
         namespace: &'a str,
         name: &'a str,
-    ) -> Working<'a, Option<Rc<Secret>>> {
+    ) -> PlatformFuture<'a, Option<Rc<Secret>>> {
         let secret = self
             .secrets
             .read(namespace, name)
@@ -93,7 +97,11 @@ impl SecurityPlatform for Laptop {
         Box::pin(async move { Ok(secret?.map(Rc::new)) })
     }
 
-    fn write_secret<'a>(&'a self, secret: Secret, previous: Option<&'a Secret>) -> Working<'a, ()> {
+    fn write_secret<'a>(
+        &'a self,
+        secret: Secret,
+        previous: Option<&'a Secret>,
+    ) -> PlatformFuture<'a, ()> {
         Box::pin(async move {
             let (namespace, name) = (secret.namespace.clone(), secret.name.clone());
             let _guard = self.write_lock.lock().await;
@@ -133,15 +141,15 @@ impl SecurityPlatform for Laptop {
         }
     }
 
-    fn reports<'a>(&'a self, _: &'a Cluster) -> Working<'a, Reports> {
+    fn reports<'a>(&'a self, _: &'a Cluster) -> PlatformFuture<'a, Reports> {
         Box::pin(async { Ok(Vec::new()) })
     }
 
-    fn activate(&self, cluster: &Cluster, active: Active) {
+    fn activate(&self, cluster: &Cluster, active: ActiveSecurity) {
         if key_of(cluster) != self.cluster {
             return;
         }
-        let properties = |it: &Active| {
+        let properties = |it: &ActiveSecurity| {
             it.tls.as_ref().map(|it| it.admin_properties()).filter(|it| !it.is_empty())
         };
         let new = properties(&active);
@@ -160,7 +168,7 @@ impl SecurityPlatform for Laptop {
         }
     }
 
-    fn refresh_mounts<'a>(&'a self, _: &'a Cluster, _: &'a str) -> Working<'a, ()> {
+    fn refresh_mounts<'a>(&'a self, _: &'a Cluster, _: &'a str) -> PlatformFuture<'a, ()> {
         Box::pin(async { Ok(()) })
     }
 

@@ -9,10 +9,11 @@ fn cluster() -> &'static str {
 }
 
 #[test]
-fn a_declared_schema_guards_its_topic() {
+fn a_declared_schema_is_enforced_on_its_topic() {
     let up = Up::with(SAMPLE);
-    let shows = |text: &str| eventually(text, || up.run("get schemas").out.contains(text));
-    shows("InSync");
+    let wait_for_status =
+        |text: &str| eventually(text, || up.run("get schemas").out.contains(text));
+    wait_for_status("InSync");
     eventually("the topic exists", || up.run("topic describe orders").code == 0);
     assert_eq!(up.run_with("produce orders --encode", r#"{"id": 1, "item": "tea"}"#).code, 0);
     assert!(
@@ -21,13 +22,13 @@ fn a_declared_schema_guards_its_topic() {
     assert!(up.run_with("produce orders", "tea").err.contains("no schema id"));
 
     write(&up.file(), &SAMPLE.replace("\"string\"", "\"int\""));
-    shows("field item: string cannot be read as int");
+    wait_for_status("field item: string cannot be read as int");
     let schema = &SAMPLE[SAMPLE.rfind("---").expect("the last document")..];
-    let rival = schema.replace("orders-value", "a")
+    let conflicting = schema.replace("orders-value", "a")
         + "  subject: orders-value\n  deletionPolicy: SoftDelete\n";
-    write(&up.file(), &(SAMPLE.replace("\"int\"", "\"long\"") + &rival));
-    shows("Conflict");
-    shows("InSync");
+    write(&up.file(), &(SAMPLE.replace("\"int\"", "\"long\"") + &conflicting));
+    wait_for_status("Conflict");
+    wait_for_status("InSync");
     assert!(up.ok("schema get orders-value 2").contains(r#""quantity","type":"long""#));
 
     let delete = |document: &str| {
@@ -36,8 +37,8 @@ fn a_declared_schema_guards_its_topic() {
         up.ok("schema list").contains("orders-value")
     };
     assert!(delete(schema), "the subject is retained by default");
-    shows("InSync");
-    assert!(!delete(&rival));
+    wait_for_status("InSync");
+    assert!(!delete(&conflicting));
     assert_eq!(up.ok("consume orders -e --decode"), "{\"id\":1,\"item\":\"tea\",\"quantity\":1}\n");
 }
 
@@ -50,9 +51,9 @@ fn schema(name: &str, spec: &str) -> String {
 
 #[test]
 fn a_leftover_level_is_reported_and_a_referenced_subject_outlives_its_resource() {
-    let base = |more: &str| {
+    let base = |extra_fields: &str| {
         let text = r#"{"type": "fixed", "name": "Id", "size": 4}"#;
-        schema("base", &format!("schema: '{text}', deletionPolicy: SoftDelete, {more}"))
+        schema("base", &format!("schema: '{text}', deletionPolicy: SoftDelete, {extra_fields}"))
     };
     let text = r#"{"type": "array", "items": "Id"}"#;
     let referrer =
@@ -80,8 +81,8 @@ fn a_protected_cluster_is_not_deleted_and_keeps_its_topics_and_subjects() {
     eventually("both are ready", || {
         up.run("get schemas").out.contains("InSync") && up.run("get topics").out.contains("Created")
     });
-    let refused = up.run(&format!("delete -f {}", up.file().display()));
-    assert!(refused.err.contains("Cluster default/typed is protected"), "{}", refused.err);
+    let rejected = up.run(&format!("delete -f {}", up.file().display()));
+    assert!(rejected.err.contains("Cluster default/typed is protected"), "{}", rejected.err);
     write(&up.dir.path().join("gone.yaml"), &children);
     let deleted = up.run("delete -f gone.yaml");
     assert_eq!((deleted.code, deleted.err.matches("is kept").count()), (0, 2), "{}", deleted.err);
@@ -90,7 +91,7 @@ fn a_protected_cluster_is_not_deleted_and_keeps_its_topics_and_subjects() {
 
 #[test]
 fn an_import_over_tls_keeps_ids_references_and_deletions() {
-    let port = Ports::take(1);
+    let port = Ports::reserve(1);
     let secured = format!(
         "{}  listeners: [{{name: client, port: 9092, tls: true, authentication: {{type: SCRAM}}}}]\n\
          ---\napiVersion: klamm.io/v1alpha1\nkind: User\nmetadata: {{name: app}}\n\
@@ -146,7 +147,7 @@ fn an_import_over_tls_keeps_ids_references_and_deletions() {
 }
 
 #[test]
-fn commands_do_only_what_they_were_asked() {
+fn schema_commands_have_no_unrequested_side_effects() {
     let up = Up::with(cluster());
     let register = |line: &str, text: &str| up.run_with(&format!("schema register {line}"), text);
     assert_eq!(register("a-value - -t avro --compatibility full", "\"int\"").code, 0);
@@ -168,7 +169,7 @@ fn commands_do_only_what_they_were_asked() {
 
 #[test]
 fn an_imported_context_keeps_an_id_that_the_default_one_also_has() {
-    let port = Ports::take(1);
+    let port = Ports::reserve(1);
     let (source, target) = (Up::with_registry(1, cluster(), port.first), Up::with(cluster()));
     let record = r#"{"type": "record", "name": "R", "fields": [{"name": "n", "type": "int"}]}"#;
     assert_eq!(source.run_with("schema register :.old:r - -t avro", record).code, 0);

@@ -26,12 +26,12 @@ pub fn parse(text: &str) -> Result<BTreeMap<String, String>, Error> {
     }
     let (mut options, mut rest) = (BTreeMap::new(), &text[head[0].len()..]);
     while !matches!(rest.trim(), "" | ";") {
-        let found = option.captures(rest).ok_or_else(malformed)?;
-        let value = found.iter().skip(2).flatten().next().ok_or_else(malformed)?;
+        let captures = option.captures(rest).ok_or_else(malformed)?;
+        let value = captures.iter().skip(2).flatten().next().ok_or_else(malformed)?;
         let value =
             escape.replace_all(value.as_str(), |it: &regex_lite::Captures<'_>| unescape(&it[1]));
-        options.insert(found[1].to_owned(), value.into_owned());
-        rest = &rest[found[0].len()..];
+        options.insert(captures[1].to_owned(), value.into_owned());
+        rest = &rest[captures[0].len()..];
     }
     Ok(options)
 }
@@ -48,7 +48,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn escapes_are_those_of_java() {
+    fn escapes_are_decoded_as_in_java() {
         let options = parse(r#"a.PlainLoginModule required p="\101\1011\477\9\a\f\n\q";"#).unwrap();
         assert_eq!(options["p"], "AA1'79\x07\x0c\nq");
     }

@@ -28,12 +28,12 @@ pub(super) struct Key {
 impl KeySet {
     /// Parses a JWKS document. A set without usable keys is valid, because that is how a provider withdraws its last key.
     pub fn parse(json: &str) -> Result<Self, Error> {
-        let document: Value =
-            serde_json::from_str(json).map_err(|error| Error::new(error).about("invalid JWKS"))?;
-        let listed = document["keys"].as_array();
-        let listed = listed.ok_or_else(|| Error::new("invalid JWKS: it has no list of keys"))?;
+        let document: Value = serde_json::from_str(json)
+            .map_err(|error| Error::new(error).context("invalid JWKS"))?;
+        let entries = document["keys"].as_array();
+        let entries = entries.ok_or_else(|| Error::new("invalid JWKS: it has no list of keys"))?;
         let mut set = Self::default();
-        for jwk in listed.iter().filter(|it| is_for_signatures(it)) {
+        for jwk in entries.iter().filter(|it| is_for_signatures(it)) {
             match Key::parse(jwk) {
                 Some(key) => set.keys.push(key),
                 None => set.unusable.push(jwk["kid"].as_str().unwrap_or_default().to_owned()),
@@ -76,7 +76,7 @@ impl Key {
             _ => return None,
         };
         let mut algorithms = algorithms.to_vec();
-        algorithms.retain(|it| jwk["alg"].as_str().is_none_or(|named| named == *it));
+        algorithms.retain(|it| jwk["alg"].as_str().is_none_or(|declared| declared == *it));
         let id = jwk["kid"].as_str().map(str::to_owned);
         (!algorithms.is_empty()).then_some(Self { id, algorithms, key })
     }

@@ -11,7 +11,7 @@ use crate::Error;
 impl KeySet {
     /// Whether the set has a key that could have signed the token.
     pub fn has_key_for(&self, token: &Token<'_>) -> bool {
-        self.keys.iter().any(|key| token.fits(key))
+        self.keys.iter().any(|key| token.matches_key(key))
     }
 }
 
@@ -56,7 +56,7 @@ impl<'a> Token<'a> {
         decode(self.signed.split_once('.')?.1)
     }
 
-    fn fits(&self, key: &Key) -> bool {
+    fn matches_key(&self, key: &Key) -> bool {
         (self.key_id.is_none() || self.key_id == key.id) && key.algorithms.contains(&self.algorithm)
     }
 }
@@ -66,7 +66,7 @@ fn decode(part: &str) -> Option<Value> {
 }
 
 /// The claims that a token must have.
-pub struct Expected {
+pub struct ExpectedClaims {
     /// The issuer.
     pub issuer: String,
     /// The token must be for one of these.
@@ -79,7 +79,7 @@ pub struct Expected {
     pub clock_skew_ms: i64,
 }
 
-impl Expected {
+impl ExpectedClaims {
     /// Verifies a token. Returns the user name, and for how many more milliseconds the token is valid.
     pub fn verify(
         &self,
@@ -109,7 +109,7 @@ impl Expected {
     }
 
     fn claims(&self, token: &Token<'_>, keys: &KeySet) -> Result<Value, Error> {
-        let mut candidates = keys.keys.iter().filter(|key| token.fits(key));
+        let mut candidates = keys.keys.iter().filter(|key| token.matches_key(key));
         if !candidates.any(|key| key.verifies(token.algorithm, token.signed, token.signature)) {
             let id = token.key_id.as_ref().map_or(String::new(), |id| format!(" (kid {id:?})"));
             return Err(Error::new(format!("the token is not signed by a trusted key{id}")));
@@ -156,7 +156,7 @@ mod tests {
     }
 
     /// The user name, or the error. A token without an audience is acceptable.
-    fn verdict(
+    fn authenticate(
         jwk: &Value,
         algorithm: &str,
         claims: &Value,
@@ -166,7 +166,7 @@ mod tests {
             [&json!({"alg": algorithm}), claims].map(|it| encode(it.to_string())).join(".");
         let message =
             format!("n,,\x01auth=Bearer {signed}.{}\x01\x01", encode(sign(signed.as_bytes())));
-        let expected = Expected {
+        let expected = ExpectedClaims {
             issuer: "idp".into(),
             audiences: vec!["kafka".into()],
             requires_audience: false,
@@ -190,9 +190,9 @@ mod tests {
         let with_sign = [&[0], &modulus[..]].concat();
         for n in [encode(&modulus), encode(with_sign), BASE64_STANDARD.encode(&modulus)] {
             let mut jwk = json!({"kty": "RSA", "n": n, "e": "AQAB"});
-            assert_eq!(verdict(&jwk, "RS256", &claims(), sign), "app");
+            assert_eq!(authenticate(&jwk, "RS256", &claims(), sign), "app");
             jwk["key_ops"] = json!(["encrypt"]);
-            assert!(verdict(&jwk, "RS256", &claims(), sign).contains("trusted key"));
+            assert!(authenticate(&jwk, "RS256", &claims(), sign).contains("trusted key"));
         }
     }
 
@@ -204,7 +204,7 @@ mod tests {
         let jwk = json!({"kty": "EC", "crv": "P-521", "x": encode(x), "y": encode(y)});
         let signed_by = |key: &EcdsaKeyPair| {
             let sign = |it: &[u8]| key.sign(&SystemRandom::new(), it).unwrap().as_ref().to_vec();
-            verdict(&jwk, "ES512", &claims(), sign)
+            authenticate(&jwk, "ES512", &claims(), sign)
         };
         assert_eq!(signed_by(&key), "app");
         assert!(signed_by(&other).contains("trusted key"));
@@ -223,7 +223,7 @@ mod tests {
             let mut claims = claims();
             claims[claim] = value;
             assert_eq!(
-                verdict(&jwk, "EdDSA", &claims, |it| key.sign(it).as_ref().to_vec()),
+                authenticate(&jwk, "EdDSA", &claims, |it| key.sign(it).as_ref().to_vec()),
                 expected
             );
         }

@@ -7,7 +7,7 @@ use aws_lc_rs::constant_time::verify_slices_are_equal;
 use aws_lc_rs::{digest, hmac, pbkdf2};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use world::Dice;
+use world::Rng;
 
 use super::{
     check_authorization_id, escape, invalid_credentials, malformed, parse_gs2, unescape, utf8,
@@ -117,9 +117,9 @@ impl Verifier {
 }
 
 /// 192 random bits as text, for a nonce or a salt.
-pub fn nonce(dice: &dyn Dice) -> String {
+pub fn nonce(rng: &dyn Rng) -> String {
     let mut bytes = [0; 24];
-    dice.fill("scram", &mut bytes);
+    rng.fill("scram", &mut bytes);
     STANDARD.encode(bytes)
 }
 

@@ -137,14 +137,14 @@ impl TlsOptions {
         let (chain_source, key_source, key) = match (&self.chain, &self.key) {
             (None, None) => return Ok(None),
             (None, Some(source)) => {
-                return Err(Error::new("the key has no certificate").about(source));
+                return Err(Error::new("the key has no certificate").context(source));
             }
             (Some(source), None) => (source, source, chain),
             (Some(chain_source), Some(key_source)) => (chain_source, key_source, key),
         };
-        let chain = certificate::chain(chain).map_err(|error| error.about(chain_source))?;
-        let key = certificate::private_key(key).map_err(|error| error.about(key_source))?;
-        let invalid = |error| Error::new(explain(&error)).about(chain_source);
+        let chain = certificate::chain(chain).map_err(|error| error.context(chain_source))?;
+        let key = certificate::private_key(key).map_err(|error| error.context(key_source))?;
+        let invalid = |error| Error::new(explain(&error)).context(chain_source);
         let has_issued_another = |ca: &CertificateDer<'_>| {
             chain.iter().any(|it| it[..] != ca[..] && certificate::has_issued(ca, it))
         };
@@ -158,7 +158,7 @@ impl TlsOptions {
                 Err(error) => return Err(invalid(error)),
             }
         }
-        Err(Error::new("the private key does not match any certificate").about(chain_source))
+        Err(Error::new("the private key does not match any certificate").context(chain_source))
     }
 }
 
@@ -202,11 +202,11 @@ impl Tls {
             identity.as_ref().map(|it| Certificate::parse(&it.cert[0])).transpose()?;
         let identity = identity.map(|it| Arc::new(SingleCertAndKey::from(it)));
         let (entries, trusted) = match &options.trust {
-            Some(source) => truststore(trust).map_err(|error| error.about(source))?,
+            Some(source) => truststore(trust).map_err(|error| error.context(source))?,
             None => Default::default(),
         };
         let revoked = match &options.revoked {
-            Some(source) => revocation::parse(revoked).map_err(|error| error.about(source))?,
+            Some(source) => revocation::parse(revoked).map_err(|error| error.context(source))?,
             None => BTreeSet::new(),
         };
         let client_verifier =
@@ -287,8 +287,8 @@ impl Tls {
 
     /// Checks that the certificate of an open connection is still acceptable.
     pub fn recheck(&self, peer: &mut Peer) -> Result<(), Error> {
-        let rejected = |why: &str| {
-            Error::new(format!("the certificate of {} {why}", peer.certificate.subject))
+        let rejected = |reason: &str| {
+            Error::new(format!("the certificate of {} {reason}", peer.certificate.subject))
         };
         if peer.fingerprints.iter().any(|it| self.revoked.contains(it)) {
             return Err(rejected("is revoked"));

@@ -21,7 +21,7 @@ const CURVE_ORDERS: [&str; 3] = [
 
 /// Reads the first word of each line, in hex with or without colons, or a line of `openssl x509 -fingerprint`.
 pub(super) fn parse(text: &str) -> Result<BTreeSet<String>, Error> {
-    let mut all = BTreeSet::new();
+    let mut revoked = BTreeSet::new();
     for (number, line) in (1..).zip(text.replace("\r\n", "\n").split(['\n', '\r'])) {
         let line = line.trim().to_ascii_lowercase();
         let line = line.strip_prefix("sha256 fingerprint=").unwrap_or(&line);
@@ -35,9 +35,9 @@ pub(super) fn parse(text: &str) -> Result<BTreeSet<String>, Error> {
                 "line {number} does not start with a SHA-256 fingerprint"
             )));
         }
-        all.insert(hex);
+        revoked.insert(hex);
     }
-    Ok(all)
+    Ok(revoked)
 }
 
 /// The fingerprints of a certificate and of its equivalent encodings.

@@ -14,13 +14,13 @@ use super::*;
 
 const CA: IsCa = IsCa::Ca(BasicConstraints::Unconstrained);
 
-struct Issued {
+struct TestCertificate {
     der: CertificateDer<'static>,
     params: CertificateParams,
     key: KeyPair,
 }
 
-impl Issued {
+impl TestCertificate {
     fn new(name: &str, is_ca: IsCa, issuer: Option<&Self>) -> Self {
         Self::with(name, &rcgen::PKCS_ECDSA_P256_SHA256, issuer, |params| params.is_ca = is_ca)
     }
@@ -52,7 +52,7 @@ fn now() -> UnixTime {
     UnixTime::since_unix_epoch(Duration::from_secs(1_800_000_000))
 }
 
-fn verifier(trusted: &[&Issued], revoked: &[&Issued]) -> ClientVerifier {
+fn verifier(trusted: &[&TestCertificate], revoked: &[&TestCertificate]) -> ClientVerifier {
     let trusted: Vec<_> = trusted.iter().map(|it| it.der.clone()).collect();
     let revoked = revoked.iter().map(|it| certificate::fingerprint(&it.der)).collect();
     let provider = Arc::new(aws_lc_rs::default_provider());
@@ -60,7 +60,7 @@ fn verifier(trusted: &[&Issued], revoked: &[&Issued]) -> ClientVerifier {
 }
 
 /// Whether a listener with this truststore accepts the certificate, and whether a client does.
-fn accepts(trusted: &Issued, leaf: &Issued) -> [bool; 2] {
+fn accepts(trusted: &TestCertificate, leaf: &TestCertificate) -> [bool; 2] {
     let server_verifier = ServerVerifier {
         trust: Some(TrustStore::new(std::slice::from_ref(&trusted.der)).unwrap()),
         algorithms: aws_lc_rs::default_provider().signature_verification_algorithms,
@@ -74,28 +74,31 @@ fn accepts(trusted: &Issued, leaf: &Issued) -> [bool; 2] {
 }
 
 #[test]
-fn an_entry_that_is_no_ca_vouches_only_for_itself() {
-    let ca = Issued::new("ca", CA, None);
-    let cannot_sign = Issued::with("ca", &rcgen::PKCS_ECDSA_P256_SHA256, None, |params| {
+fn non_ca_entry_is_trusted_but_cannot_issue() {
+    let ca = TestCertificate::new("ca", CA, None);
+    let cannot_sign = TestCertificate::with("ca", &rcgen::PKCS_ECDSA_P256_SHA256, None, |params| {
         params.is_ca = CA;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
     });
     for entry in [
-        Issued::new("alice", IsCa::ExplicitNoCa, None),
-        Issued::new("alice", IsCa::NoCa, None),
-        Issued::new("alice", IsCa::ExplicitNoCa, Some(&ca)),
+        TestCertificate::new("alice", IsCa::ExplicitNoCa, None),
+        TestCertificate::new("alice", IsCa::NoCa, None),
+        TestCertificate::new("alice", IsCa::ExplicitNoCa, Some(&ca)),
         cannot_sign,
     ] {
         assert_eq!(accepts(&entry, &entry), [true; 2]);
-        assert_eq!(accepts(&entry, &Issued::new("admin", IsCa::NoCa, Some(&entry))), [false; 2]);
+        assert_eq!(
+            accepts(&entry, &TestCertificate::new("admin", IsCa::NoCa, Some(&entry))),
+            [false; 2]
+        );
     }
-    assert_eq!(accepts(&ca, &Issued::new("admin", IsCa::NoCa, Some(&ca))), [true; 2]);
+    assert_eq!(accepts(&ca, &TestCertificate::new("admin", IsCa::NoCa, Some(&ca))), [true; 2]);
 }
 
 #[test]
 fn an_entry_is_limited_by_its_validity_and_purpose() {
     let entry = |edit: fn(&mut CertificateParams)| {
-        let entry = Issued::with("alice", &rcgen::PKCS_ECDSA_P256_SHA256, None, edit);
+        let entry = TestCertificate::with("alice", &rcgen::PKCS_ECDSA_P256_SHA256, None, edit);
         accepts(&entry, &entry)
     };
     assert_eq!(entry(|it| it.not_after = rcgen::date_time_ymd(2000, 1, 1)), [false; 2]);
@@ -108,22 +111,22 @@ fn an_entry_is_limited_by_its_validity_and_purpose() {
 
 #[test]
 fn key_usages_are_checked_as_in_java() {
-    let ca = Issued::new("ca", CA, None);
+    let ca = TestCertificate::new("ca", CA, None);
     let leaf = |edit: fn(&mut CertificateParams)| {
-        Issued::with("alice", &rcgen::PKCS_ECDSA_P256_SHA256, Some(&ca), edit)
+        TestCertificate::with("alice", &rcgen::PKCS_ECDSA_P256_SHA256, Some(&ca), edit)
     };
     let any = leaf(|it| it.extended_key_usages = vec![ExtendedKeyUsagePurpose::Any]);
     assert_eq!(accepts(&ca, &any), [true; 2]);
-    assert_eq!(accepts(&Issued::new("ca", CA, None), &any), [false; 2]);
+    assert_eq!(accepts(&TestCertificate::new("ca", CA, None), &any), [false; 2]);
     let other = leaf(|it| it.extended_key_usages = vec![ExtendedKeyUsagePurpose::CodeSigning]);
     assert_eq!(accepts(&ca, &other), [false; 2]);
 
-    let refusal = |leaf: Issued| {
+    let rejection = |leaf: TestCertificate| {
         explain(&verifier(&[&ca], &[]).verify_client_cert(&leaf.der, &[], now()).unwrap_err())
     };
-    let cannot_sign = refusal(leaf(|it| it.key_usages = vec![KeyUsagePurpose::KeyEncipherment]));
+    let cannot_sign = rejection(leaf(|it| it.key_usages = vec![KeyUsagePurpose::KeyEncipherment]));
     assert!(cannot_sign.contains("lacks digitalSignature"), "{cannot_sign}");
-    let critical = refusal(leaf(|it| {
+    let critical = rejection(leaf(|it| {
         let mut policies = rcgen::CustomExtension::from_oid_content(&[2, 5, 29, 32], vec![0x30, 0]);
         policies.set_criticality(true);
         it.custom_extensions.push(policies);
@@ -132,17 +135,17 @@ fn key_usages_are_checked_as_in_java() {
 }
 
 #[test]
-fn both_ecdsa_signatures_of_a_certificate_have_its_fingerprint() {
+fn revocation_covers_both_ecdsa_signatures_of_a_certificate() {
     for algorithm in [
         &rcgen::PKCS_ECDSA_P256_SHA256,
         &rcgen::PKCS_ECDSA_P384_SHA384,
         &rcgen::PKCS_ECDSA_P521_SHA512,
     ] {
-        let ca = Issued::with("ca", algorithm, None, |params| params.is_ca = CA);
+        let ca = TestCertificate::with("ca", algorithm, None, |params| params.is_ca = CA);
         let verifier = verifier(&[&ca], &[]);
         // The encoding of s depends on its leading bits.
         for _ in 0..16 {
-            let leaf = Issued::new("alice", IsCa::NoCa, Some(&ca));
+            let leaf = TestCertificate::new("alice", IsCa::NoCa, Some(&ca));
             let valid: Vec<_> = revocation::equivalents(&leaf.der)
                 .filter(|it| verifier.verify_client_cert(&it[..].into(), &[], now()).is_ok())
                 .collect();
@@ -155,18 +158,19 @@ fn both_ecdsa_signatures_of_a_certificate_have_its_fingerprint() {
 }
 
 #[test]
-fn a_revoked_ca_in_the_truststore_issues_nothing() {
-    let (kept, revoked) = (Issued::new("kept", CA, None), Issued::new("revoked", CA, None));
-    let verifier = verifier(&[&kept, &revoked], &[&revoked]);
+fn certificates_of_a_revoked_ca_are_rejected() {
+    let (valid, revoked) =
+        (TestCertificate::new("kept", CA, None), TestCertificate::new("revoked", CA, None));
+    let verifier = verifier(&[&valid, &revoked], &[&revoked]);
     let is_accepted = |ca| {
-        let leaf = Issued::new("alice", IsCa::NoCa, Some(ca));
+        let leaf = TestCertificate::new("alice", IsCa::NoCa, Some(ca));
         verifier.verify_client_cert(&leaf.der, &[], now()).is_ok()
     };
-    assert_eq!([is_accepted(&kept), is_accepted(&revoked)], [true, false]);
+    assert_eq!([is_accepted(&valid), is_accepted(&revoked)], [true, false]);
 }
 
 #[test]
-fn a_revocation_file_takes_the_output_of_openssl() {
+fn revocation_file_accepts_openssl_output() {
     let line = format!("sha256 Fingerprint={}AB\n# a comment\n", "AB:".repeat(31));
     assert!(revocation::parse(&line).unwrap().into_iter().eq(["ab".repeat(32)]));
     assert!(revocation::parse(&format!("SHA1 Fingerprint={}AB", "AB:".repeat(19))).is_err());
@@ -174,12 +178,12 @@ fn a_revocation_file_takes_the_output_of_openssl() {
 
 #[test]
 fn the_leaf_is_the_certificate_that_matches_the_key() {
-    let root = Issued::new("root", CA, None);
-    let intermediate = Issued::new("intermediate", CA, Some(&root));
-    let leaf = Issued::new("leaf", IsCa::NoCa, Some(&intermediate));
+    let root = TestCertificate::new("root", CA, None);
+    let intermediate = TestCertificate::new("intermediate", CA, Some(&root));
+    let leaf = TestCertificate::new("leaf", IsCa::NoCa, Some(&intermediate));
     let options =
         TlsOptions { chain: Some(Source::Inline("chain", String::new())), ..TlsOptions::default() };
-    let load = |order: &[&Issued]| {
+    let load = |order: &[&TestCertificate]| {
         let text = order.iter().map(|it| it.pem()).collect::<String>() + &leaf.key.serialize_pem();
         options.identity(&text, "", &aws_lc_rs::default_provider())
     };

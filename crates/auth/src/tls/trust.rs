@@ -87,10 +87,11 @@ pub(super) fn has_chain_for_any_purpose(
 struct PurposeOrAny(ObjectIdentifier);
 
 impl ExtendedKeyUsageValidator for PurposeOrAny {
-    fn validate(&self, listed: KeyPurposeIdIter<'_, '_>) -> Result<(), webpki::Error> {
-        let listed = listed.collect::<Result<Vec<_>, _>>()?;
-        let is_listed = |it: &ObjectIdentifier| listed.contains(&KeyPurposeId::new(it.as_bytes()));
-        let is_allowed = listed.is_empty() || is_listed(&self.0) || is_listed(&ANY_PURPOSE);
+    fn validate(&self, purposes: KeyPurposeIdIter<'_, '_>) -> Result<(), webpki::Error> {
+        let purposes = purposes.collect::<Result<Vec<_>, _>>()?;
+        let is_listed =
+            |it: &ObjectIdentifier| purposes.contains(&KeyPurposeId::new(it.as_bytes()));
+        let is_allowed = purposes.is_empty() || is_listed(&self.0) || is_listed(&ANY_PURPOSE);
         is_allowed.then_some(()).ok_or(webpki::Error::ExtensionValueInvalid)
     }
 }

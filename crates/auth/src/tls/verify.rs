@@ -76,14 +76,14 @@ impl ServerCertVerifier for ServerVerifier {
             Some(result) => result?,
             None => {
                 let roots = trust.map_or_else(|| LazyLock::force(&SYSTEM_ROOTS), |it| &it.roots);
-                let (chain, all) = ((leaf, intermediates), self.algorithms.all);
+                let (chain, algorithms) = ((leaf, intermediates), self.algorithms.all);
                 if let Err(error) = verify_server_cert_signed_by_trust_anchor(
                     &parsed,
                     roots,
                     intermediates,
                     now,
-                    all,
-                ) && !has_chain_for_any_purpose(roots, chain, SERVER_AUTH, all, now)
+                    algorithms,
+                ) && !has_chain_for_any_purpose(roots, chain, SERVER_AUTH, algorithms, now)
                 {
                     return Err(error);
                 }

@@ -23,28 +23,28 @@ use rustls::pki_types::pem::PemObject;
 use world::Disk;
 use world::bucket::BucketError;
 
-use super::credentials::KeyFiles;
+use super::credentials::CredentialFiles;
 
 /// What stores other than Amazon's take, whatever it is.
-const REGION: &str = "us-east-1";
+const DEFAULT_REGION: &str = "us-east-1";
 
-const CONNECT_LIMIT: Duration = Duration::from_secs(5);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// A part of 8 MiB takes that long at 1 Mbit/s.
-const TRY_LIMIT: Duration = Duration::from_secs(65);
-const REQUEST_LIMIT: Duration = Duration::from_secs(150);
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(65);
+const OPERATION_TIMEOUT: Duration = Duration::from_secs(150);
 /// An answer that stands still for so long has ended.
-const STALL_LIMIT: Duration = Duration::from_secs(20);
+const STALL_TIMEOUT: Duration = Duration::from_secs(20);
 
-const TRIES_MAX: u32 = 4;
-const PAUSE_MIN: Duration = Duration::from_millis(200);
-const PAUSE_MAX: Duration = Duration::from_secs(5);
+const ATTEMPTS_MAX: u32 = 4;
+const BACKOFF_MIN: Duration = Duration::from_millis(200);
+const BACKOFF_MAX: Duration = Duration::from_secs(5);
 /// What tries after the first cost, 5 or 10 each, is taken from here, and so much comes back per second: 100 tries at
 /// once, and then one per second.
 const RETRY_BUDGET: usize = 500;
 const RETRY_BUDGET_PER_SECOND: f32 = 5.0;
 
 /// How a bucket is reached.
-pub(super) struct Access {
+pub(super) struct ClientSettings {
     pub(super) endpoint: Option<String>,
     region: Option<String>,
     is_path_style: bool,
@@ -55,7 +55,7 @@ pub(super) struct Access {
     disk: Arc<dyn Disk>,
 }
 
-impl Access {
+impl ClientSettings {
     pub(super) fn new(config: &BrokerConfig, disk: Arc<dyn Disk>) -> Self {
         let endpoint = config.tier_endpoint.clone();
         Self {
@@ -73,30 +73,33 @@ impl Access {
     }
 
     /// What `klamm.tier.ca.file` holds now, if it is set.
-    pub(super) fn authorities(&self) -> Result<Option<Vec<u8>>, BucketError> {
+    pub(super) fn read_ca_bundle(&self) -> Result<Option<Vec<u8>>, BucketError> {
         let read = |file: &Path| {
-            self.disk.read(file).map_err(|error| no_authorities(file, &error.to_string()))
+            self.disk.read(file).map_err(|error| ca_file_error(file, &error.to_string()))
         };
         self.ca_file.as_deref().map(read).transpose()
     }
 
     /// A client that trusts these authorities, or whom the system trusts. It looks for region and credentials where
     /// Amazon's tools do, if the settings name none.
-    pub(super) async fn client(&self, authorities: Option<&[u8]>) -> Result<Client, BucketError> {
-        let mut found = aws_config::defaults(BehaviorVersion::latest());
-        let look_alikes = self.endpoint.as_ref().map(|_| REGION.to_owned());
-        if let Some(region) = self.region.clone().or(look_alikes) {
-            found = found.region(Region::new(region));
+    pub(super) async fn build_client(
+        &self,
+        ca_bundle: Option<&[u8]>,
+    ) -> Result<Client, BucketError> {
+        let mut sdk_config = aws_config::defaults(BehaviorVersion::latest());
+        let default_region = self.endpoint.as_ref().map(|_| DEFAULT_REGION.to_owned());
+        if let Some(region) = self.region.clone().or(default_region) {
+            sdk_config = sdk_config.region(Region::new(region));
         }
-        if let Some(folder) = &self.credentials_dir {
-            let (folder, disk) = (folder.clone(), Arc::clone(&self.disk));
-            found = found
-                .credentials_provider(KeyFiles { folder, disk })
+        if let Some(dir) = &self.credentials_dir {
+            let (dir, disk) = (dir.clone(), Arc::clone(&self.disk));
+            sdk_config = sdk_config
+                .credentials_provider(CredentialFiles { dir, disk })
                 .identity_cache(IdentityCache::no_cache());
         }
         // Boxed, for it is large.
-        let found = Box::pin(found.load()).await;
-        if found.region().is_none() {
+        let sdk_config = Box::pin(sdk_config.load()).await;
+        if sdk_config.region().is_none() {
             return Err(BucketError::Refused(
                 "the region of the bucket is unknown; hint: set klamm.tier.region".to_owned(),
             ));
@@ -107,25 +110,25 @@ impl Access {
                 .refill_rate(RETRY_BUDGET_PER_SECOND)
                 .build(),
         );
-        let mut builder = Builder::from(&found)
-            .http_client(self.http_client(authorities)?)
+        let mut builder = Builder::from(&sdk_config)
+            .http_client(self.http_client(ca_bundle)?)
             .force_path_style(self.is_path_style)
             .retry_partition(retries.build())
             .retry_config(
                 RetryConfig::standard()
-                    .with_max_attempts(TRIES_MAX)
-                    .with_initial_backoff(PAUSE_MIN)
-                    .with_max_backoff(PAUSE_MAX),
+                    .with_max_attempts(ATTEMPTS_MAX)
+                    .with_initial_backoff(BACKOFF_MIN)
+                    .with_max_backoff(BACKOFF_MAX),
             )
             .timeout_config(
                 TimeoutConfig::builder()
-                    .connect_timeout(CONNECT_LIMIT)
-                    .operation_attempt_timeout(TRY_LIMIT)
-                    .operation_timeout(REQUEST_LIMIT)
+                    .connect_timeout(CONNECT_TIMEOUT)
+                    .operation_attempt_timeout(ATTEMPT_TIMEOUT)
+                    .operation_timeout(OPERATION_TIMEOUT)
                     .build(),
             )
             .stalled_stream_protection(
-                StalledStreamProtectionConfig::enabled().grace_period(STALL_LIMIT).build(),
+                StalledStreamProtectionConfig::enabled().grace_period(STALL_TIMEOUT).build(),
             );
         if !self.has_checksums {
             builder = builder
@@ -139,27 +142,27 @@ impl Access {
     }
 
     /// The same client with connections of its own. What it knows of credentials, and how often it may try again, stays.
-    pub(super) fn reconnected(
+    pub(super) fn with_new_connections(
         &self,
         client: &Client,
-        authorities: Option<&[u8]>,
+        ca_bundle: Option<&[u8]>,
     ) -> Result<Client, BucketError> {
-        let config = client.config().to_builder().http_client(self.http_client(authorities)?);
+        let config = client.config().to_builder().http_client(self.http_client(ca_bundle)?);
         Ok(Client::from_conf(config.build()))
     }
 
-    fn http_client(&self, authorities: Option<&[u8]>) -> Result<SharedHttpClient, BucketError> {
-        let is_plain = self.endpoint.as_ref().is_some_and(|it| it.starts_with("http://"));
-        let trusted = match self.ca_file.as_deref().zip(authorities) {
+    fn http_client(&self, ca_bundle: Option<&[u8]>) -> Result<SharedHttpClient, BucketError> {
+        let is_plaintext = self.endpoint.as_ref().is_some_and(|it| it.starts_with("http://"));
+        let trust_store = match self.ca_file.as_deref().zip(ca_bundle) {
             Some((file, pem)) => {
-                check(file, pem)?;
+                check_certificates(file, pem)?;
                 TrustStore::empty().with_pem_certificate(pem)
             }
             // Where nobody needs them, none have to be there.
-            None if is_plain => TrustStore::empty(),
+            None if is_plaintext => TrustStore::empty(),
             None => TrustStore::default(),
         };
-        let context = TlsContext::builder().with_trust_store(trusted).build();
+        let context = TlsContext::builder().with_trust_store(trust_store).build();
         let context = context.map_err(|error| BucketError::Refused(error.to_string()))?;
         // `build_https` would ignore HTTP_PROXY, HTTPS_PROXY and NO_PROXY.
         let builder = aws_smithy_http_client::Builder::new();
@@ -176,22 +179,22 @@ impl Access {
 }
 
 /// Makes sure that these are certificates: the client takes them as given, and panics.
-fn check(file: &Path, pem: &[u8]) -> Result<(), BucketError> {
+fn check_certificates(file: &Path, pem: &[u8]) -> Result<(), BucketError> {
     let mut store = RootCertStore::empty();
     for certificate in CertificateDer::pem_slice_iter(pem) {
-        let certificate = certificate.map_err(|error| no_authorities(file, &error.to_string()))?;
-        store.add(certificate).map_err(|error| no_authorities(file, &error.to_string()))?;
+        let certificate = certificate.map_err(|error| ca_file_error(file, &error.to_string()))?;
+        store.add(certificate).map_err(|error| ca_file_error(file, &error.to_string()))?;
     }
     match store.is_empty() {
-        true => Err(no_authorities(file, "the file contains no certificate")),
+        true => Err(ca_file_error(file, "the file contains no certificate")),
         false => Ok(()),
     }
 }
 
-fn no_authorities(file: &Path, why: &str) -> BucketError {
+fn ca_file_error(file: &Path, reason: &str) -> BucketError {
     let file = file.display();
     BucketError::Refused(format!(
-        "{file}: {why}; hint: klamm.tier.ca.file must contain PEM certificates, starting with \
+        "{file}: {reason}; hint: klamm.tier.ca.file must contain PEM certificates, starting with \
          -----BEGIN CERTIFICATE-----"
     ))
 }

@@ -15,59 +15,60 @@ pub(super) const SECRET_KEY: &str = "AWS_SECRET_ACCESS_KEY";
 const SESSION_TOKEN: &str = "AWS_SESSION_TOKEN";
 
 /// How often the files are read again because they changed meanwhile.
-const TRIES_MAX: usize = 5;
+const ATTEMPTS_MAX: usize = 5;
 
 /// Reads the files for each request: they are small and in memory, and what they hold may be refused from one
 /// request to the next.
-pub(super) struct KeyFiles {
-    pub(super) folder: PathBuf,
+pub(super) struct CredentialFiles {
+    pub(super) dir: PathBuf,
     pub(super) disk: Arc<dyn Disk>,
 }
 
-impl fmt::Debug for KeyFiles {
+impl fmt::Debug for CredentialFiles {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "KeyFiles({})", self.folder.display())
+        write!(f, "KeyFiles({})", self.dir.display())
     }
 }
 
-impl KeyFiles {
+impl CredentialFiles {
     fn read(&self, name: &str) -> Result<String, CredentialsError> {
-        let path = self.folder.join(name);
-        let says = |what: &str| {
+        let path = self.dir.join(name);
+        let config_error = |problem: &str| {
             CredentialsError::invalid_configuration(format!(
-                "{}: {what}; hint: klamm.tier.credentials.dir needs the files {KEY_ID} and {SECRET_KEY}",
+                "{}: {problem}; hint: klamm.tier.credentials.dir needs the files {KEY_ID} and {SECRET_KEY}",
                 path.display()
             ))
         };
         let bytes = self.disk.read(&path).map_err(|error| match error.kind() {
-            io::ErrorKind::NotFound => says("file not found"),
-            _ => says(&error.to_string()),
+            io::ErrorKind::NotFound => config_error("file not found"),
+            _ => config_error(&error.to_string()),
         })?;
-        let text = String::from_utf8(bytes).map_err(|_| says("the file is not valid UTF-8"))?;
+        let text =
+            String::from_utf8(bytes).map_err(|_| config_error("the file is not valid UTF-8"))?;
         match text.trim() {
-            "" => Err(says("the file is empty")),
+            "" => Err(config_error("the file is empty")),
             text => Ok(text.to_owned()),
         }
     }
 
     fn credentials(&self) -> Result<Credentials, CredentialsError> {
         let mut id = self.read(KEY_ID)?;
-        for _ in 0..TRIES_MAX {
+        for _ in 0..ATTEMPTS_MAX {
             let secret = self.read(SECRET_KEY)?;
-            let has_token = self.disk.exists(&self.folder.join(SESSION_TOKEN));
+            let has_token = self.disk.exists(&self.dir.join(SESSION_TOKEN));
             let token = has_token.then(|| self.read(SESSION_TOKEN)).transpose()?;
-            let again = self.read(KEY_ID)?;
-            if again == id {
+            let current_id = self.read(KEY_ID)?;
+            if current_id == id {
                 return Ok(Credentials::new(id, secret, token, None, "files"));
             }
             // The others may be of the pair before.
-            id = again;
+            id = current_id;
         }
         Err(CredentialsError::provider_error("the credential files kept changing while being read"))
     }
 }
 
-impl ProvideCredentials for KeyFiles {
+impl ProvideCredentials for CredentialFiles {
     fn provide_credentials<'a>(&'a self) -> future::ProvideCredentials<'a>
     where
         Self: 'a,

@@ -21,29 +21,29 @@ impl fmt::Display for Store {
 
 impl Store {
     /// The error of a request about `key` for which somebody needs the `right`.
-    pub(super) fn explain<E>(&self, error: &SdkError<E>, right: &str, key: &str) -> BucketError
+    pub(super) fn map_error<E>(&self, error: &SdkError<E>, action: &str, key: &str) -> BucketError
     where
         E: Error + ProvideErrorMetadata + 'static,
     {
-        let Some(answer) = error.raw_response() else { return self.unanswered(error) };
-        let said = Said {
-            status: answer.status().as_u16(),
+        let Some(raw) = error.raw_response() else { return self.map_transport_error(error) };
+        let response = ErrorResponse {
+            status: raw.status().as_u16(),
             code: error.code().unwrap_or_default(),
             message: error.message().unwrap_or_default(),
         };
-        self.refusal(&said, right, key)
+        self.map_response(&response, action, key)
     }
 
     /// The error of an answer that ended too soon.
-    pub(super) fn cut(&self, error: &(dyn Error + 'static)) -> BucketError {
-        BucketError::Unavailable(format!("incomplete response from {self}: {}", words(error)))
+    pub(super) fn incomplete_response(&self, error: &(dyn Error + 'static)) -> BucketError {
+        BucketError::Unavailable(format!("incomplete response from {self}: {}", error_chain(error)))
     }
 
-    fn refusal(&self, said: &Said<'_>, right: &str, key: &str) -> BucketError {
+    fn map_response(&self, response: &ErrorResponse<'_>, action: &str, key: &str) -> BucketError {
         let Self { name, .. } = self;
         let refused =
             |cause: String, hint: &str| BucketError::Refused(format!("{cause}; hint: {hint}"));
-        match said.code {
+        match response.code {
             "NoSuchKey" => BucketError::NotFound(key.to_owned()),
             "NoSuchUpload" => {
                 BucketError::NotFound(format!("{key}: the multipart upload was aborted"))
@@ -58,25 +58,25 @@ impl Store {
             ),
             "InvalidAccessKeyId" => refused(
                 format!("{self} does not recognize the access key id"),
-                &self.correct(KEY_ID),
+                &self.credentials_hint(KEY_ID),
             ),
             "SignatureDoesNotMatch" => refused(
                 format!(
                     "{self} rejected the signature: the secret key does not match the access key \
                      id"
                 ),
-                &self.correct(SECRET_KEY),
+                &self.credentials_hint(SECRET_KEY),
             ),
             "ExpiredToken" | "InvalidToken" | "TokenRefreshRequired" => refused(
                 format!("{self} rejected the session token as expired or invalid"),
-                &self.correct("the credentials"),
+                &self.credentials_hint("the credentials"),
             ),
-            "AccessDenied" if said.message.contains("kms:") => refused(
-                format!("{self} cannot use the KMS key of bucket {name}: {said}"),
+            "AccessDenied" if response.message.contains("kms:") => refused(
+                format!("{self} cannot use the KMS key of bucket {name}: {response}"),
                 "check that the key is enabled, and grant kms:GenerateDataKey and kms:Decrypt on it",
             ),
             "AccessDenied" | "AllAccessDisabled" | "AccountProblem" => refused(
-                format!("{self} does not permit {right} on the bucket {name}: {said}"),
+                format!("{self} does not permit {action} on the bucket {name}: {response}"),
                 "grant that permission to the credentials, or use other credentials",
             ),
             "RequestTimeTooSkewed" | "RequestExpired" => refused(
@@ -86,73 +86,73 @@ impl Store {
             "AuthorizationHeaderMalformed"
             | "PermanentRedirect"
             | "IllegalLocationConstraintException" => refused(
-                format!("the bucket {name} is in another region: {said}"),
+                format!("the bucket {name} is in another region: {response}"),
                 "correct klamm.tier.region",
             ),
             "InvalidBucketName" => {
                 refused(format!("invalid bucket name {name}"), "correct klamm.tier.bucket")
             }
             "NotImplemented" | "MethodNotAllowed" => refused(
-                format!("{self} does not support the {right} request: {said}"),
+                format!("{self} does not support the {action} request: {response}"),
                 "use an object store that supports it",
             ),
-            _ => match said.status {
+            _ => match response.status {
                 412 => BucketError::Conflict(key.to_owned()),
                 // Others write the same object; or the store has trouble, or more to do than it can.
                 409 | 429 | 500.. => {
-                    BucketError::Unavailable(format!("request to {self} failed: {said}"))
+                    BucketError::Unavailable(format!("request to {self} failed: {response}"))
                 }
-                _ if said.code.is_empty() => refused(
-                    format!("{self} did not return an S3 response: {said}"),
+                _ if response.code.is_empty() => refused(
+                    format!("{self} did not return an S3 response: {response}"),
                     "correct klamm.tier.endpoint",
                 ),
                 // What was sent came as something else, or too slowly.
                 _ if matches!(
-                    said.code,
+                    response.code,
                     "BadDigest" | "XAmzContentSHA256Mismatch" | "RequestTimeout"
                 ) =>
                 {
                     BucketError::Unavailable(format!(
-                        "{self} received corrupt or incomplete data: {said}"
+                        "{self} received corrupt or incomplete data: {response}"
                     ))
                 }
                 _ => refused(
-                    format!("{self} rejected the {right} request: {said}"),
+                    format!("{self} rejected the {action} request: {response}"),
                     "look up this error code in the store's documentation",
                 ),
             },
         }
     }
 
-    fn correct(&self, what: &str) -> String {
+    fn credentials_hint(&self, subject: &str) -> String {
         match &self.access.credentials_dir {
-            Some(folder) => format!("correct {what} in {}", folder.display()),
-            None => format!("correct {what}, or set klamm.tier.credentials.dir"),
+            Some(dir) => format!("correct {subject} in {}", dir.display()),
+            None => format!("correct {subject}, or set klamm.tier.credentials.dir"),
         }
     }
 
     /// The error of a request that got no answer.
-    fn unanswered<E: Error + 'static>(&self, error: &SdkError<E>) -> BucketError {
-        let is_late = match error {
+    fn map_transport_error<E: Error + 'static>(&self, error: &SdkError<E>) -> BucketError {
+        let is_timeout = match error {
             SdkError::TimeoutError(_) => true,
             SdkError::DispatchFailure(failure) => failure.is_timeout(),
             _ => false,
         };
-        if is_late {
+        if is_timeout {
             return BucketError::Unavailable(format!("request to {self} timed out"));
         }
         let causes = || causes(error);
         if let Some(error) = causes().find_map(|it| it.downcast_ref::<CredentialsError>()) {
-            return self.no_credentials(error);
+            return self.map_credentials_error(error);
         }
         if let Some(error) = causes().find_map(|it| it.downcast_ref::<rustls::Error>()) {
-            return self.no_trust(error);
+            return self.map_tls_error(error);
         }
         // What the resolver says has no kind of its own.
         if causes().any(|it| it.to_string() == "dns error") {
             return BucketError::Unavailable(format!(
                 "cannot resolve {self}: {}; hint: correct klamm.tier.endpoint, or check DNS",
-                words(error),
+                error_chain(error),
             ));
         }
         let kind = causes().find_map(|it| it.downcast_ref::<io::Error>()).map(io::Error::kind);
@@ -163,11 +163,11 @@ impl Store {
                      klamm.tier.endpoint or the proxy variables"
                 )
             }
-            _ => format!("no response from {self}: {}", words(error)),
+            _ => format!("no response from {self}: {}", error_chain(error)),
         })
     }
 
-    fn no_credentials(&self, error: &CredentialsError) -> BucketError {
+    fn map_credentials_error(&self, error: &CredentialsError) -> BucketError {
         match error {
             // Written by us, with what to do.
             CredentialsError::InvalidConfiguration(_) if self.access.credentials_dir.is_some() => {
@@ -177,13 +177,16 @@ impl Store {
             | CredentialsError::InvalidConfiguration(_) => BucketError::Refused(format!(
                 "no credentials found for {self}: {}; hint: set klamm.tier.credentials.dir, or \
                  give the broker an IAM role",
-                words(error),
+                error_chain(error),
             )),
-            _ => BucketError::Unavailable(format!("no credentials for {self}: {}", words(error))),
+            _ => BucketError::Unavailable(format!(
+                "no credentials for {self}: {}",
+                error_chain(error)
+            )),
         }
     }
 
-    fn no_trust(&self, error: &rustls::Error) -> BucketError {
+    fn map_tls_error(&self, error: &rustls::Error) -> BucketError {
         use CertificateError as Bad;
         let (cause, hint) = match error {
             rustls::Error::InvalidCertificate(Bad::UnknownIssuer | Bad::BadSignature) => (
@@ -225,13 +228,13 @@ impl Store {
 }
 
 /// What a store answered.
-struct Said<'a> {
+struct ErrorResponse<'a> {
     status: u16,
     code: &'a str,
     message: &'a str,
 }
 
-impl fmt::Display for Said<'_> {
+impl fmt::Display for ErrorResponse<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { status, code, message } = self;
         match (code.is_empty(), message.is_empty()) {
@@ -252,14 +255,14 @@ fn causes<'a>(error: &'a (dyn Error + 'static)) -> impl Iterator<Item = &'a (dyn
 }
 
 /// An error and its causes, each once.
-fn words(error: &(dyn Error + 'static)) -> String {
-    let mut words: Vec<String> = Vec::new();
+fn error_chain(error: &(dyn Error + 'static)) -> String {
+    let mut messages: Vec<String> = Vec::new();
     for cause in causes(error).map(ToString::to_string) {
-        if !words.iter().any(|said| said.contains(&cause)) {
-            words.push(cause);
+        if !messages.iter().any(|message| message.contains(&cause)) {
+            messages.push(cause);
         }
     }
-    words.join(": ")
+    messages.join(": ")
 }
 
 #[cfg(test)]
@@ -270,11 +273,11 @@ mod tests {
     use expect_test::expect;
     use tokio::sync::{Mutex, Semaphore};
     use world::World;
-    use world::buffers::Buffers;
+    use world::buffers::BufferPool;
     use world::real::RealOptions;
 
     use super::*;
-    use crate::s3::client::Access;
+    use crate::s3::client::ClientSettings;
 
     fn store(settings: &[(&str, &str)]) -> Store {
         let pairs = settings.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned()));
@@ -282,19 +285,19 @@ mod tests {
         let disk = Arc::clone(&World::real(RealOptions::default()).disk);
         Store {
             name: "tier".to_owned(),
-            root: String::new(),
-            access: Access::new(&settings.broker, disk),
-            made: Mutex::default(),
-            turns: Semaphore::new(1),
-            buffers: Buffers::new(0, 0),
+            key_prefix: String::new(),
+            access: ClientSettings::new(&settings.broker, disk),
+            cached_client: Mutex::default(),
+            permits: Semaphore::new(1),
+            buffers: BufferPool::new(0, 0),
         }
     }
 
     #[test]
-    fn what_a_store_says_is_told_with_its_remedy() {
+    fn error_responses_map_to_messages_with_hints() {
         let keys = ("klamm.tier.credentials.dir", "/run/keys");
         let store = store(&[("klamm.tier.endpoint", "https://s3.example"), keys]);
-        let mut told = String::new();
+        let mut output = String::new();
         for (status, code) in [
             (404, "NoSuchKey"),
             (412, "PreconditionFailed"),
@@ -313,9 +316,13 @@ mod tests {
             (502, ""),
             (404, ""),
         ] {
-            let said = Said { status, code, message: if code.is_empty() { "" } else { "MESSAGE" } };
-            let error = store.refusal(&said, "s3:PutObject", "a/key");
-            told += &format!("{code}: {error}\n");
+            let response = ErrorResponse {
+                status,
+                code,
+                message: if code.is_empty() { "" } else { "MESSAGE" },
+            };
+            let error = store.map_response(&response, "s3:PutObject", "a/key");
+            output += &format!("{code}: {error}\n");
         }
         expect![[r#"
             NoSuchKey: no object: a/key
@@ -335,13 +342,13 @@ mod tests {
             : bucket unavailable: request to https://s3.example failed: status 502
             : https://s3.example did not return an S3 response: status 404; hint: correct klamm.tier.endpoint
         "#]]
-        .assert_eq(&told);
+        .assert_eq(&output);
     }
 
     #[test]
-    fn without_a_folder_of_keys_the_hint_is_another() {
-        let said = Said { status: 403, code: "InvalidAccessKeyId", message: "" };
-        let error = store(&[]).refusal(&said, "s3:GetObject", "a/key");
+    fn hint_suggests_a_credentials_directory_if_none_is_set() {
+        let response = ErrorResponse { status: 403, code: "InvalidAccessKeyId", message: "" };
+        let error = store(&[]).map_response(&response, "s3:GetObject", "a/key");
         assert_eq!(
             error.to_string(),
             "Amazon S3 does not recognize the access key id; hint: correct AWS_ACCESS_KEY_ID, or set klamm.tier.credentials.dir"
@@ -349,18 +356,18 @@ mod tests {
     }
 
     #[test]
-    fn a_denial_by_kms_names_the_kms_permissions() {
+    fn kms_denial_names_the_kms_permissions() {
         let message = "User: broker is not authorized to perform: kms:GenerateDataKey";
-        let said = Said { status: 403, code: "AccessDenied", message };
-        let error = store(&[]).refusal(&said, "s3:PutObject", "a/key").to_string();
+        let response = ErrorResponse { status: 403, code: "AccessDenied", message };
+        let error = store(&[]).map_response(&response, "s3:PutObject", "a/key").to_string();
         assert!(error.contains(message) && error.contains("kms:Decrypt"), "{error}");
         assert!(!error.contains("s3:PutObject"), "{error}");
     }
 
     #[test]
-    fn a_ca_certificate_on_the_server_has_a_remedy() {
+    fn ca_certificate_on_the_server_has_a_hint() {
         let cause = rustls::OtherError(Arc::new(io::Error::other("CaUsedAsEndEntity")));
-        let error = store(&[]).no_trust(&CertificateError::Other(cause).into()).to_string();
+        let error = store(&[]).map_tls_error(&CertificateError::Other(cause).into()).to_string();
         assert!(error.contains("(CA:TRUE); hint: ") && error.contains("CA:FALSE"), "{error}");
     }
 }

@@ -24,7 +24,7 @@ use tokio::runtime::Handle;
 use tokio::sync::{Mutex, Semaphore, oneshot};
 use tokio::task::JoinSet;
 use world::bucket::{BucketError, Condition, Object, Upload};
-use world::buffers::Buffers;
+use world::buffers::BufferPool;
 use world::clock::LocalFuture;
 use world::{Bucket, World};
 
@@ -33,22 +33,22 @@ mod credentials;
 mod errors;
 mod upload;
 
-use client::Access;
+use client::ClientSettings;
 use upload::S3Upload;
 
 /// Requests of one broker that are under way at once. Others wait for their turn.
 const REQUESTS_MAX: usize = 64;
 /// An answer that takes longer may never come, for its connection is dead. Large parts take as long where the network is
 /// slow: a new connection does no harm then.
-const LATE: Duration = Duration::from_secs(10);
+const SLOW_RESPONSE_THRESHOLD: Duration = Duration::from_secs(10);
 /// Room that is made for an answer before it comes, at most: more grows with it.
-const ROOM_MAX: usize = 8 << 20;
+const PREALLOCATE_BYTES_MAX: usize = 8 << 20;
 /// Memory of answers that is used again: most are parts of a segment of this size, one after the other.
 const BUFFER_BYTES: usize = 2 << 20;
 /// Buffers that are kept for the next answers, at most.
 const BUFFERS_IDLE_MAX: usize = 8;
 /// How often those are let go of that nobody needs.
-const BREATH: Duration = Duration::from_secs(10);
+const BUFFER_RELEASE_INTERVAL: Duration = Duration::from_secs(10);
 /// Keys that a store lists at once.
 const PAGE_KEYS: usize = 1000;
 
@@ -58,26 +58,26 @@ pub struct S3 {
     store: Arc<Store>,
     runtime: Handle,
     /// The thread ends with the last of these.
-    _alive: Arc<oneshot::Sender<()>>,
+    _shutdown_tx: Arc<oneshot::Sender<()>>,
 }
 
 /// Which bucket it is, and how it is reached.
 struct Store {
     name: String,
     /// What all keys begin with: nothing, or a prefix with its slash.
-    root: String,
-    access: Access,
-    made: Mutex<Option<Arc<Made>>>,
-    turns: Semaphore,
-    buffers: Arc<Buffers>,
+    key_prefix: String,
+    access: ClientSettings,
+    cached_client: Mutex<Option<Arc<CachedClient>>>,
+    permits: Semaphore,
+    buffers: Arc<BufferPool>,
 }
 
 /// A client, and the authorities that it trusts.
-struct Made {
-    authorities: Option<Vec<u8>>,
+struct CachedClient {
+    ca_bundle: Option<Vec<u8>>,
     client: Client,
     /// Whether an answer is [`LATE`].
-    is_late: AtomicBool,
+    is_stalled: AtomicBool,
 }
 
 impl S3 {
@@ -92,34 +92,37 @@ impl S3 {
         config: &BrokerConfig,
         world: &World,
     ) -> Result<Self, BucketError> {
-        let (tell, told) = oneshot::channel();
-        let (alive, mut ended) = oneshot::channel::<()>();
-        let buffers = Buffers::new(BUFFER_BYTES, BUFFERS_IDLE_MAX);
-        let unneeded = Arc::clone(&buffers);
+        let (handle_tx, handle_rx) = oneshot::channel();
+        let (shutdown_tx, mut shutdown_rx) = oneshot::channel::<()>();
+        let buffers = BufferPool::new(BUFFER_BYTES, BUFFERS_IDLE_MAX);
+        let thread_buffers = Arc::clone(&buffers);
         let main = move || -> LocalFuture<()> {
             Box::pin(async move {
-                if tell.send(Handle::current()).is_ok() {
+                if handle_tx.send(Handle::current()).is_ok() {
                     // Until nobody is left who could ask for anything.
-                    while tokio::time::timeout(BREATH, &mut ended).await.is_err() {
-                        unneeded.breathe();
+                    while tokio::time::timeout(BUFFER_RELEASE_INTERVAL, &mut shutdown_rx)
+                        .await
+                        .is_err()
+                    {
+                        thread_buffers.release_idle();
                     }
                 }
             })
         };
         // Nobody waits for its end: it has nothing to finish.
         drop(world.tasks.start_shard("s3".to_owned(), Box::new(main)));
-        let cannot_start =
+        let start_error =
             |_| BucketError::Unavailable("cannot start the S3 client thread".to_owned());
-        let runtime = told.await.map_err(cannot_start)?;
+        let runtime = handle_rx.await.map_err(start_error)?;
         let store = Store {
             name: name.to_owned(),
-            root: if prefix.is_empty() { String::new() } else { format!("{prefix}/") },
-            access: Access::new(config, Arc::clone(&world.disk)),
-            made: Mutex::default(),
-            turns: Semaphore::new(REQUESTS_MAX),
+            key_prefix: if prefix.is_empty() { String::new() } else { format!("{prefix}/") },
+            access: ClientSettings::new(config, Arc::clone(&world.disk)),
+            cached_client: Mutex::default(),
+            permits: Semaphore::new(REQUESTS_MAX),
             buffers,
         };
-        Ok(Self { store: Arc::new(store), runtime, _alive: Arc::new(alive) })
+        Ok(Self { store: Arc::new(store), runtime, _shutdown_tx: Arc::new(shutdown_tx) })
     }
 
     /// Does `work` on the client's thread when it is its turn. It ends when this is dropped.
@@ -136,20 +139,22 @@ impl S3 {
         Box::pin(async move {
             let store = Arc::clone(&this.store);
             let mut task = JoinSet::new();
-            let in_turn = async move {
+            let run = async move {
                 // It is never closed.
-                let _turn = store.turns.acquire().await;
-                let made = store.client().await?;
-                let mut answer = pin!(work(Arc::clone(&store), made.client.clone()));
-                if let Ok(answer) = tokio::time::timeout(LATE, &mut answer).await {
-                    return answer;
+                let _permit = store.permits.acquire().await;
+                let cached = store.client().await?;
+                let mut response = pin!(work(Arc::clone(&store), cached.client.clone()));
+                if let Ok(response) =
+                    tokio::time::timeout(SLOW_RESPONSE_THRESHOLD, &mut response).await
+                {
+                    return response;
                 }
                 // With HTTP/2 all requests have one connection, and the kernel takes a quarter of an hour to find out that
                 // nobody is at its other end. Who comes next is not to wait for that.
-                made.is_late.store(true, Ordering::Relaxed);
-                answer.await
+                cached.is_stalled.store(true, Ordering::Relaxed);
+                response.await
             };
-            task.spawn_on(in_turn, &this.runtime);
+            task.spawn_on(run, &this.runtime);
             match task.join_next().await {
                 Some(Ok(result)) => result,
                 Some(Err(error)) => {
@@ -163,43 +168,48 @@ impl S3 {
 
 impl Store {
     fn key(&self, key: &str) -> String {
-        format!("{}{key}", self.root)
+        format!("{}{key}", self.key_prefix)
     }
 
     /// The client: another one when the authorities were replaced, as keys may be at any time, or when an answer is late.
-    async fn client(&self) -> Result<Arc<Made>, BucketError> {
-        let authorities = self.access.authorities()?;
-        let mut made = self.made.lock().await;
-        let client = match made.as_ref().filter(|made| made.authorities == authorities) {
-            Some(made) if !made.is_late.load(Ordering::Relaxed) => return Ok(Arc::clone(made)),
-            Some(made) => self.access.reconnected(&made.client, authorities.as_deref())?,
-            None => self.access.client(authorities.as_deref()).await?,
+    async fn client(&self) -> Result<Arc<CachedClient>, BucketError> {
+        let ca_bundle = self.access.read_ca_bundle()?;
+        let mut cached = self.cached_client.lock().await;
+        let client = match cached.as_ref().filter(|cached| cached.ca_bundle == ca_bundle) {
+            Some(cached) if !cached.is_stalled.load(Ordering::Relaxed) => {
+                return Ok(Arc::clone(cached));
+            }
+            Some(cached) => {
+                self.access.with_new_connections(&cached.client, ca_bundle.as_deref())?
+            }
+            None => self.access.build_client(ca_bundle.as_deref()).await?,
         };
-        let new = Arc::new(Made { authorities, client, is_late: AtomicBool::new(false) });
-        *made = Some(Arc::clone(&new));
-        Ok(new)
+        let entry =
+            Arc::new(CachedClient { ca_bundle, client, is_stalled: AtomicBool::new(false) });
+        *cached = Some(Arc::clone(&entry));
+        Ok(entry)
     }
 }
 
 /// All of an answer, which says that it has so many bytes. What has come is copied at once: then the client's memory is
 /// free for what follows.
-async fn read(
+async fn read_body(
     store: &Store,
     mut body: ByteStream,
     length: Option<i64>,
 ) -> Result<Bytes, BucketError> {
     let length = usize::try_from(length.unwrap_or_default()).unwrap_or_default();
-    let (mut buffer, mut end) = (store.buffers.take(length.min(ROOM_MAX)), 0);
+    let (mut buffer, mut end) = (store.buffers.acquire(length.min(PREALLOCATE_BYTES_MAX)), 0);
     while let Some(chunk) = body.next().await {
-        let chunk = chunk.map_err(|error| store.cut(&error))?;
-        buffer.put(end, &chunk);
+        let chunk = chunk.map_err(|error| store.incomplete_response(&error))?;
+        buffer.write_at(end, &chunk);
         end += chunk.len();
     }
-    Ok(buffer.share().slice(..end))
+    Ok(buffer.into_bytes().slice(..end))
 }
 
 /// For what must not be done twice: a second try would find what the first has written.
-fn once() -> aws_sdk_s3::config::Builder {
+fn no_retries() -> aws_sdk_s3::config::Builder {
     Config::builder().retry_config(RetryConfig::disabled())
 }
 
@@ -219,40 +229,40 @@ impl Bucket for S3 {
             let conditional = match &condition {
                 Condition::None => None,
                 Condition::Absent => Some(put().if_none_match("*")),
-                Condition::Tag(tag) => Some(put().if_match(tag)),
+                Condition::Tag(etag) => Some(put().if_match(etag)),
             };
-            let mut sent = match conditional {
-                Some(put) => Some(put.customize().config_override(once()).send().await),
+            let mut result = match conditional {
+                Some(put) => Some(put.customize().config_override(no_retries()).send().await),
                 None => None,
             };
             // Ceph and DigitalOcean Spaces match an ETag only without its quotes. If the object has changed, this fails too.
-            if let (Some(Err(error)), Condition::Tag(tag)) = (&sent, &condition)
+            if let (Some(Err(error)), Condition::Tag(etag)) = (&result, &condition)
                 && error.code() == Some("PreconditionFailed")
-                && tag.starts_with('"')
+                && etag.starts_with('"')
             {
-                let put = put().if_match(tag.trim_matches('"'));
-                let again = put.customize().config_override(once()).send().await;
-                let status = again
+                let put = put().if_match(etag.trim_matches('"'));
+                let retry = put.customize().config_override(no_retries()).send().await;
+                let status = retry
                     .as_ref()
                     .err()
                     .and_then(SdkError::raw_response)
                     .map(|it| it.status().as_u16());
                 // A store that rejects this spelling has given its answer already.
                 if !matches!(status, Some(400 | 501)) {
-                    sent = Some(again);
+                    result = Some(retry);
                 }
             }
             // A store that refuses conditions is as one that passes over them: the probe tells of both.
-            let is_understood = |sent: &Result<_, SdkError<_>>| {
-                sent.as_ref().err().and_then(ProvideErrorMetadata::code) != Some("NotImplemented")
+            let is_supported = |result: &Result<_, SdkError<_>>| {
+                result.as_ref().err().and_then(ProvideErrorMetadata::code) != Some("NotImplemented")
             };
-            let sent = match sent.filter(is_understood) {
-                Some(sent) => sent,
+            let result = match result.filter(is_supported) {
+                Some(result) => result,
                 None => put().send().await,
             };
-            match sent {
+            match result {
                 Ok(put) => Ok(put.e_tag.unwrap_or_default()),
-                Err(error) => match store.explain(&error, "s3:PutObject", &key) {
+                Err(error) => match store.map_error(&error, "s3:PutObject", &key) {
                     // There is nothing that could have the tag.
                     BucketError::NotFound(key) if matches!(condition, Condition::Tag(_)) => {
                         Err(BucketError::Conflict(key))
@@ -271,10 +281,14 @@ impl Bucket for S3 {
         let key = key.to_owned();
         self.request(move |store, client| async move {
             let get = client.get_object().bucket(&store.name).key(store.key(&key));
-            let got = get.send().await;
-            let got = got.map_err(|error| store.explain(&error, "s3:GetObject", &key))?;
-            let tag = got.e_tag.unwrap_or_default();
-            Ok(Object { bytes: read(&store, got.body, got.content_length).await?, tag })
+            let response = get.send().await;
+            let response =
+                response.map_err(|error| store.map_error(&error, "s3:GetObject", &key))?;
+            let etag = response.e_tag.unwrap_or_default();
+            Ok(Object {
+                bytes: read_body(&store, response.body, response.content_length).await?,
+                etag,
+            })
         })
     }
 
@@ -285,16 +299,17 @@ impl Bucket for S3 {
                 return Err(BucketError::NotFound(format!("{key}: the requested range is empty")));
             };
             let get = client.get_object().bucket(&store.name).key(store.key(&key));
-            let got = get.range(format!("bytes={}-{last}", range.start)).send().await;
-            let got = got.map_err(|error| store.explain(&error, "s3:GetObject", &key))?;
-            let first = format!("bytes {}-", range.start);
-            if !got.content_range.is_some_and(|range| range.starts_with(&first)) {
+            let response = get.range(format!("bytes={}-{last}", range.start)).send().await;
+            let response =
+                response.map_err(|error| store.map_error(&error, "s3:GetObject", &key))?;
+            let expected_prefix = format!("bytes {}-", range.start);
+            if !response.content_range.is_some_and(|range| range.starts_with(&expected_prefix)) {
                 return Err(BucketError::Refused(format!(
                     "{store} ignores range requests and returns whole objects; hint: check any \
                      proxy between the brokers and the object store"
                 )));
             }
-            read(&store, got.body, got.content_length).await
+            read_body(&store, response.body, response.content_length).await
         })
     }
 
@@ -304,7 +319,7 @@ impl Bucket for S3 {
             let delete = client.delete_object().bucket(&store.name).key(store.key(&key));
             match delete.send().await {
                 Ok(_) => Ok(()),
-                Err(error) => match store.explain(&error, "s3:DeleteObject", &key) {
+                Err(error) => match store.map_error(&error, "s3:DeleteObject", &key) {
                     BucketError::NotFound(_) => Ok(()),
                     error => Err(error),
                 },
@@ -320,37 +335,41 @@ impl Bucket for S3 {
     ) -> LocalFuture<Result<Vec<String>, BucketError>> {
         let (prefix, after) = (prefix.to_owned(), after.map(str::to_owned));
         self.request(move |store, client| async move {
-            let mut found: Vec<String> = Vec::new();
+            let mut keys_found: Vec<String> = Vec::new();
             let mut token: Option<String> = None;
-            while found.len() < limit {
+            while keys_found.len() < limit {
                 // One more, because some stores return the start-after key itself.
-                let page = PAGE_KEYS.min((limit - found.len()).saturating_add(1));
-                let marker = found.last().or(after.as_ref()).cloned();
+                let page = PAGE_KEYS.min((limit - keys_found.len()).saturating_add(1));
+                let marker = keys_found.last().or(after.as_ref()).cloned();
                 let list = client.list_objects_v2().bucket(&store.name).prefix(store.key(&prefix));
                 let list = match &token {
                     Some(token) => list.continuation_token(token),
                     None => list.set_start_after(marker.as_ref().map(|key| store.key(key))),
                 };
-                let listed = list.max_keys(i32::try_from(page).unwrap_or(1)).send().await;
-                let listed = listed.map_err(|error| store.explain(&error, "s3:ListBucket", ""))?;
-                let before = found.len();
-                let keys =
-                    listed.contents().iter().filter_map(|it| it.key()?.strip_prefix(&store.root));
-                found.extend(keys.filter(|key| Some(*key) > marker.as_deref()).map(str::to_owned));
+                let response = list.max_keys(i32::try_from(page).unwrap_or(1)).send().await;
+                let response =
+                    response.map_err(|error| store.map_error(&error, "s3:ListBucket", ""))?;
+                let before = keys_found.len();
+                let keys = response
+                    .contents()
+                    .iter()
+                    .filter_map(|it| it.key()?.strip_prefix(&store.key_prefix));
+                keys_found
+                    .extend(keys.filter(|key| Some(*key) > marker.as_deref()).map(str::to_owned));
                 // Only this flag ends a listing: a page may be empty.
-                if listed.is_truncated != Some(true) {
+                if response.is_truncated != Some(true) {
                     break;
                 }
-                let next = listed.next_continuation_token.filter(|next| !next.is_empty());
-                if found.len() == before && (next.is_none() || next == token) {
-                    let why =
+                let next = response.next_continuation_token.filter(|next| !next.is_empty());
+                if keys_found.len() == before && (next.is_none() || next == token) {
+                    let message =
                         format!("{store} returned an incomplete listing and no way to continue it");
-                    return Err(BucketError::Unavailable(why));
+                    return Err(BucketError::Unavailable(message));
                 }
                 token = next;
             }
-            found.truncate(limit);
-            Ok(found)
+            keys_found.truncate(limit);
+            Ok(keys_found)
         })
     }
 
@@ -375,7 +394,7 @@ mod tests {
 
     #[test]
     #[expect(clippy::disallowed_methods, reason = "requests go by this time")]
-    fn nobody_waits_at_a_connection_at_which_another_waits_in_vain() {
+    fn stalled_request_makes_later_requests_use_a_new_connection() {
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
             .start_paused(true)
@@ -392,23 +411,23 @@ mod tests {
             let world = World::real(RealOptions::default());
             let store = Store {
                 name: "tier".to_owned(),
-                root: String::new(),
-                access: Access::new(&settings.broker, world.disk),
-                made: Mutex::default(),
-                turns: Semaphore::new(REQUESTS_MAX),
-                buffers: Buffers::new(0, 0),
+                key_prefix: String::new(),
+                access: ClientSettings::new(&settings.broker, world.disk),
+                cached_client: Mutex::default(),
+                permits: Semaphore::new(REQUESTS_MAX),
+                buffers: BufferPool::new(0, 0),
             };
-            let (alive, _ended) = oneshot::channel();
+            let (shutdown_tx, _shutdown_rx) = oneshot::channel();
             let (store, runtime) = (Arc::new(store), Handle::current());
-            let s3 = S3 { store: Arc::clone(&store), runtime, _alive: Arc::new(alive) };
+            let s3 = S3 { store: Arc::clone(&store), runtime, _shutdown_tx: Arc::new(shutdown_tx) };
 
-            let first = store.client().await.unwrap();
+            let expected_prefix = store.client().await.unwrap();
             s3.request(|_, _| async { Ok(()) }).await.unwrap();
-            assert!(Arc::ptr_eq(&first, &store.client().await.unwrap()));
-            let in_vain = s3.request(|_, _| pending::<Result<(), BucketError>>());
-            tokio::time::timeout(LATE * 2, in_vain).await.unwrap_err();
+            assert!(Arc::ptr_eq(&expected_prefix, &store.client().await.unwrap()));
+            let stalled = s3.request(|_, _| pending::<Result<(), BucketError>>());
+            tokio::time::timeout(SLOW_RESPONSE_THRESHOLD * 2, stalled).await.unwrap_err();
             let second = store.client().await.unwrap();
-            assert!(!Arc::ptr_eq(&first, &second));
+            assert!(!Arc::ptr_eq(&expected_prefix, &second));
             assert!(Arc::ptr_eq(&second, &store.client().await.unwrap()));
         });
     }

@@ -10,7 +10,7 @@ use aws_sdk_s3::types::{
 };
 use bytes::Bytes;
 use world::Bucket;
-use world::bucket::{BucketError, Condition, Upload, check_part};
+use world::bucket::{BucketError, Condition, Upload, check_part_size};
 use world::clock::LocalFuture;
 
 use super::{S3, Store};
@@ -19,12 +19,12 @@ use super::{S3, Store};
 pub(super) struct S3Upload {
     s3: S3,
     key: Arc<str>,
-    sent: Arc<Mutex<Sent>>,
+    state: Arc<Mutex<UploadState>>,
 }
 
 /// What the store has of it.
 #[derive(Clone, Default)]
-struct Sent {
+struct UploadState {
     /// The store's name for it.
     id: Option<String>,
     parts: Vec<CompletedPart>,
@@ -33,96 +33,96 @@ struct Sent {
 
 impl S3Upload {
     pub(super) fn new(s3: S3, key: &str) -> Self {
-        Self { s3, key: key.into(), sent: Arc::default() }
+        Self { s3, key: key.into(), state: Arc::default() }
     }
 }
 
-fn locked(sent: &Mutex<Sent>) -> MutexGuard<'_, Sent> {
+fn locked(state: &Mutex<UploadState>) -> MutexGuard<'_, UploadState> {
     // Nothing panics while it is held.
-    sent.lock().unwrap_or_else(PoisonError::into_inner)
+    state.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Upload for S3Upload {
-    fn add(&mut self, part: Bytes) -> LocalFuture<Result<(), BucketError>> {
-        let (key, sent) = (Arc::clone(&self.key), Arc::clone(&self.sent));
+    fn add_part(&mut self, part: Bytes) -> LocalFuture<Result<(), BucketError>> {
+        let (key, state) = (Arc::clone(&self.key), Arc::clone(&self.state));
         self.s3.request(move |store, client| async move {
-            check_part(&key, &part)?;
-            let Sent { id, parts, .. } = locked(&sent).clone();
+            check_part_size(&key, &part)?;
+            let UploadState { id, parts, .. } = locked(&state).clone();
             let id = match id {
                 Some(id) => id,
                 None => {
-                    let id = begin(&store, &client, &key).await?;
-                    locked(&sent).id.insert(id).clone()
+                    let id = create_upload(&store, &client, &key).await?;
+                    locked(&state).id.insert(id).clone()
                 }
             };
             let (number, len) = (parts.len() + 1, part.len());
-            let part = send(&store, &client, &key, &id, (number, part)).await?;
+            let part = upload_part(&store, &client, &key, &id, (number, part)).await?;
             let part = part.ok_or_else(|| BucketError::NotFound(key.to_string()))?;
-            let mut sent = locked(&sent);
-            sent.parts.push(part);
-            sent.bytes += len;
+            let mut state = locked(&state);
+            state.parts.push(part);
+            state.bytes += len;
             Ok(())
         })
     }
 
-    fn finish(&mut self, last: Bytes) -> LocalFuture<Result<(), BucketError>> {
-        let Sent { id, mut parts, bytes } = locked(&self.sent).clone();
+    fn finish(&mut self, last_part: Bytes) -> LocalFuture<Result<(), BucketError>> {
+        let UploadState { id, mut parts, bytes } = locked(&self.state).clone();
         let Some(id) = id.filter(|_| !parts.is_empty()) else {
-            let put = self.s3.put(&self.key, last, Condition::None);
+            let put = self.s3.put(&self.key, last_part, Condition::None);
             return Box::pin(async { put.await.map(drop) });
         };
         let key = Arc::clone(&self.key);
         self.s3.request(move |store, client| async move {
-            let len = bytes + last.len();
-            if !last.is_empty() {
+            let len = bytes + last_part.len();
+            if !last_part.is_empty() {
                 let number = parts.len() + 1;
-                match send(&store, &client, &key, &id, (number, last)).await? {
+                match upload_part(&store, &client, &key, &id, (number, last_part)).await? {
                     Some(part) => parts.push(part),
-                    None => return find(&store, &client, &key, len).await,
+                    None => return check_completed(&store, &client, &key, len).await,
                 }
             }
-            let whole = CompletedMultipartUpload::builder().set_parts(Some(parts)).build();
+            let completed = CompletedMultipartUpload::builder().set_parts(Some(parts)).build();
             let complete = client.complete_multipart_upload().bucket(&store.name);
-            let complete = complete.key(store.key(&key)).upload_id(&id).multipart_upload(whole);
+            let complete = complete.key(store.key(&key)).upload_id(&id).multipart_upload(completed);
             match complete.send().await {
                 Ok(_) => Ok(()),
                 Err(error) if error.code() == Some(NO_SUCH_UPLOAD) => {
-                    find(&store, &client, &key, len).await
+                    check_completed(&store, &client, &key, len).await
                 }
-                Err(error) => Err(store.explain(&error, "s3:PutObject", &key)),
+                Err(error) => Err(store.map_error(&error, "s3:PutObject", &key)),
             }
         })
     }
 
     fn abort(&mut self) -> LocalFuture<Result<(), BucketError>> {
-        let Sent { id, .. } = locked(&self.sent).clone();
+        let UploadState { id, .. } = locked(&self.state).clone();
         let Some(id) = id else { return Box::pin(async { Ok(()) }) };
         let key = Arc::clone(&self.key);
         self.s3.request(move |store, client| async move {
             let key = store.key(&key);
-            give_up(&store, &client, &key, &id).await.map(|_| ())
+            abort_upload(&store, &client, &key, &id).await.map(|_| ())
         })
     }
 }
 
 /// One sweep stops listing after this many uploads; the next sweep gets the rest.
-const ABORTED_MAX: usize = 10_000;
+const LISTED_UPLOADS_MAX: usize = 10_000;
 const NO_SUCH_UPLOAD: &str = "NoSuchUpload";
 
-async fn begin(store: &Store, client: &Client, key: &str) -> Result<String, BucketError> {
+async fn create_upload(store: &Store, client: &Client, key: &str) -> Result<String, BucketError> {
     let create = client.create_multipart_upload().bucket(&store.name).key(store.key(key));
     // Otherwise a store takes those of the parts for a mistake.
-    let sums = store.access.has_checksums.then_some(ChecksumAlgorithm::Crc32);
-    let create = create.set_checksum_algorithm(sums);
+    let algorithm = store.access.has_checksums.then_some(ChecksumAlgorithm::Crc32);
+    let create = create.set_checksum_algorithm(algorithm);
     let created = create.send().await;
-    let created = created.map_err(|error| store.explain(&error, "s3:PutObject", key))?;
+    let created = created.map_err(|error| store.map_error(&error, "s3:PutObject", key))?;
     created
         .upload_id
         .ok_or_else(|| BucketError::Unavailable(format!("{store} returned no upload id")))
 }
 
 /// Sends a part and its number; `None` if the store does not know the upload any more.
-async fn send(
+async fn upload_part(
     store: &Store,
     client: &Client,
     key: &str,
@@ -132,35 +132,40 @@ async fn send(
     let number = i32::try_from(number).unwrap_or(i32::MAX);
     let upload = client.upload_part().bucket(&store.name).key(store.key(key)).upload_id(id);
     match upload.part_number(number).body(ByteStream::from(part)).send().await {
-        Ok(sent) => {
-            let part = CompletedPart::builder().part_number(number).set_e_tag(sent.e_tag);
+        Ok(response) => {
+            let part = CompletedPart::builder().part_number(number).set_e_tag(response.e_tag);
             // A store that was told checksums of the parts wants to hear them again, and else none.
-            let sum = sent.checksum_crc32.filter(|_| store.access.has_checksums);
-            Ok(Some(part.set_checksum_crc32(sum).build()))
+            let checksum = response.checksum_crc32.filter(|_| store.access.has_checksums);
+            Ok(Some(part.set_checksum_crc32(checksum).build()))
         }
         Err(error) if error.code() == Some(NO_SUCH_UPLOAD) => Ok(None),
-        Err(error) => Err(store.explain(&error, "s3:PutObject", key)),
+        Err(error) => Err(store.map_error(&error, "s3:PutObject", key)),
     }
 }
 
 /// An upload that the store does not know any more was given up, or it is the object since a try whose answer was
 /// lost. Then this is there, with all its bytes.
-async fn find(store: &Store, client: &Client, key: &str, len: usize) -> Result<(), BucketError> {
+async fn check_completed(
+    store: &Store,
+    client: &Client,
+    key: &str,
+    len: usize,
+) -> Result<(), BucketError> {
     let head = client.head_object().bucket(&store.name).key(store.key(key));
-    let found = match head.send().await {
+    let actual_len = match head.send().await {
         Ok(head) => head.content_length.and_then(|len| usize::try_from(len).ok()),
         // This answer has no body that could say more.
         Err(error) if error.raw_response().is_some_and(|it| it.status().as_u16() == 404) => None,
-        Err(error) => return Err(store.explain(&error, "s3:GetObject", key)),
+        Err(error) => return Err(store.map_error(&error, "s3:GetObject", key)),
     };
-    match found == Some(len) {
+    match actual_len == Some(len) {
         true => Ok(()),
         false => Err(BucketError::NotFound(key.to_owned())),
     }
 }
 
 /// Gives up one upload, whose key is told whole; says whether there was something to do.
-async fn give_up(
+async fn abort_upload(
     store: &Store,
     client: &Client,
     key: &str,
@@ -171,7 +176,7 @@ async fn give_up(
         Ok(_) => Ok(true),
         // Somebody else was quicker, or it is the object by now.
         Err(error) if error.code() == Some(NO_SUCH_UPLOAD) => Ok(false),
-        Err(error) => Err(store.explain(&error, "s3:AbortMultipartUpload", key)),
+        Err(error) => Err(store.map_error(&error, "s3:AbortMultipartUpload", key)),
     }
 }
 
@@ -189,19 +194,22 @@ pub(super) async fn abort(
         uploads = match list(&store, &client, "", &prefix).await {
             // The credentials may be limited to the prefix.
             Err(BucketError::Refused(_)) => Vec::new(),
-            listed => listed?,
+            response => response?,
         };
     }
     let mut aborted = 0;
     for upload in uploads {
         let [key, id] = [upload.key(), upload.upload_id()].map(Option::unwrap_or_default);
-        let begun = match upload.initiated {
+        let started_at = match upload.initiated {
             Some(initiated) => Some(initiated),
             // SeaweedFS omits the start time. An upload without parts uses no space.
             None => first_part_time(&store, &client, key, id).await?,
         };
-        if begun.and_then(|begun| begun.to_millis().ok()).is_some_and(|ms| ms < before_ms) {
-            aborted += usize::from(give_up(&store, &client, key, id).await?);
+        if started_at
+            .and_then(|started_at| started_at.to_millis().ok())
+            .is_some_and(|ms| ms < before_ms)
+        {
+            aborted += usize::from(abort_upload(&store, &client, key, id).await?);
         }
     }
     Ok(aborted)
@@ -211,25 +219,25 @@ pub(super) async fn abort(
 async fn list(
     store: &Store,
     client: &Client,
-    requested: &str,
+    request_prefix: &str,
     prefix: &str,
 ) -> Result<Vec<MultipartUpload>, BucketError> {
     let (mut uploads, mut markers) = (Vec::new(), (None, None));
     loop {
-        let list = client.list_multipart_uploads().bucket(&store.name).prefix(requested);
+        let list = client.list_multipart_uploads().bucket(&store.name).prefix(request_prefix);
         let page = list
             .set_key_marker(markers.0.clone())
             .set_upload_id_marker(markers.1.clone())
             .send()
             .await;
         let page =
-            page.map_err(|error| store.explain(&error, "s3:ListBucketMultipartUploads", ""))?;
-        let is_ours =
+            page.map_err(|error| store.map_error(&error, "s3:ListBucketMultipartUploads", ""))?;
+        let has_prefix =
             |upload: &MultipartUpload| upload.key().is_some_and(|key| key.starts_with(prefix));
-        uploads.extend(page.uploads.into_iter().flatten().filter(is_ours));
+        uploads.extend(page.uploads.into_iter().flatten().filter(has_prefix));
         let next = (page.next_key_marker, page.next_upload_id_marker);
         let advances = next != markers && next != (None, None);
-        if page.is_truncated != Some(true) || !advances || uploads.len() >= ABORTED_MAX {
+        if page.is_truncated != Some(true) || !advances || uploads.len() >= LISTED_UPLOADS_MAX {
             return Ok(uploads);
         }
         markers = next;
@@ -244,9 +252,9 @@ async fn first_part_time(
     id: &str,
 ) -> Result<Option<DateTime>, BucketError> {
     match client.list_parts().bucket(&store.name).key(key).upload_id(id).send().await {
-        Ok(listed) => Ok(listed.parts().first().and_then(|part| part.last_modified)),
+        Ok(response) => Ok(response.parts().first().and_then(|part| part.last_modified)),
         Err(error) if error.code() == Some(NO_SUCH_UPLOAD) => Ok(None),
-        Err(error) => Err(store.explain(&error, "s3:ListMultipartUploadParts", key)),
+        Err(error) => Err(store.map_error(&error, "s3:ListMultipartUploadParts", key)),
     }
 }
 

@@ -26,7 +26,7 @@ fn listing(uploads: &[(&str, &str)], has_times: bool) -> String {
 }
 
 /// The paths that are aborted on a store that answers each GET with `answer`.
-async fn aborted(answer: impl Fn(&str) -> String) -> Vec<String> {
+async fn aborted(respond: impl Fn(&str) -> String) -> Vec<String> {
     let (world, keys) = (World::real(RealOptions::default()), tempfile::tempdir().unwrap());
     for name in ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"] {
         world.disk.write_atomic(&keys.path().join(name), b"test").unwrap();
@@ -49,7 +49,7 @@ async fn aborted(answer: impl Fn(&str) -> String) -> Vec<String> {
                     aborted.borrow_mut().extend(target.split('?').next().map(str::to_owned));
                     String::new()
                 }
-                None => answer(&head),
+                None => respond(&head),
             };
             let response = format!(
                 "HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: {}\r\n\r\n{body}",

@@ -4,7 +4,7 @@
 
 use std::ops::Range;
 
-use bucket::{Abilities, Directory, probe};
+use bucket::{Capabilities, DirectoryBucket, probe};
 use bytes::Bytes;
 use world::bucket::{BucketError, Condition, Object, PART_BYTES_MIN, Upload};
 use world::clock::LocalFuture;
@@ -20,28 +20,31 @@ fn run(test: impl Future<Output = ()>) {
 }
 
 #[test]
-fn a_folder_is_a_bucket() {
-    let folder = tempfile::tempdir().unwrap();
+fn directory_bucket_meets_the_contract() {
+    let dir = tempfile::tempdir().unwrap();
     let world = World::real(RealOptions::default());
     run(async {
-        let bucket = Directory::new(folder.path().join("made/when/needed"), world.clone());
+        let bucket = DirectoryBucket::new(dir.path().join("made/when/needed"), world.clone());
         assert_eq!(bucket.list("", None, 10).await.unwrap(), [""; 0]);
-        assert_eq!(probe(&bucket, &*world.dice).await, Ok(Abilities { conditions: true }));
+        assert_eq!(
+            probe(&bucket, &*world.rng).await,
+            Ok(Capabilities { conditional_writes: true })
+        );
         assert_eq!(bucket.list("", None, 10).await.unwrap(), [""; 0]);
         suite::check(&bucket, false).await;
-        for bad in ["", "a//b", "../a", "a/.lock", "/a"] {
-            let written = bucket.put(bad, Bytes::new(), Condition::None).await;
-            assert!(matches!(written, Err(BucketError::Refused(_))), "{bad}");
+        for invalid_key in ["", "a//b", "../a", "a/.lock", "/a"] {
+            let result = bucket.put(invalid_key, Bytes::new(), Condition::None).await;
+            assert!(matches!(result, Err(BucketError::Refused(_))), "{invalid_key}");
         }
     });
 }
 
 #[test]
-fn a_folder_keeps_objects_when_power_is_lost() {
+fn directory_bucket_keeps_objects_after_power_loss() {
     let simulation = Simulation::new(SimulationOptions::new(3));
     simulation.run(async {
         let host = simulation.add_host("a");
-        let bucket = || Directory::new("/srv/tier", simulation.world(host));
+        let bucket = || DirectoryBucket::new("/srv/tier", simulation.world(host));
         suite::check(&bucket(), false).await;
         bucket().put("a/b/c", Bytes::from_static(b"x"), Condition::None).await.unwrap();
         simulation.power_loss(host);
@@ -51,18 +54,18 @@ fn a_folder_keeps_objects_when_power_is_lost() {
 
 /// Else each try would take some of the last room.
 #[test]
-fn nothing_stays_in_a_full_folder_of_what_it_did_not_take() {
+fn failed_writes_to_a_full_disk_leave_no_temporary_files() {
     let simulation = Simulation::new(SimulationOptions::new(4));
     simulation.run(async {
         let host = simulation.add_host("a");
-        let bucket = Directory::new("/srv/tier", simulation.world(host));
+        let bucket = DirectoryBucket::new("/srv/tier", simulation.world(host));
         simulation.disk(host).set_capacity(1 << 20);
         let part = || Bytes::from(vec![7; PART_BYTES_MIN]);
         bucket.put("a", part(), Condition::None).await.unwrap_err();
         assert_eq!(bucket.abort_uploads("", i64::MAX).await, Ok(0), "an object is left");
         let mut upload = bucket.upload("a");
         for _ in 0..2 {
-            upload.add(part()).await.unwrap_err();
+            upload.add_part(part()).await.unwrap_err();
         }
         upload.abort().await.unwrap();
         assert_eq!(bucket.abort_uploads("", i64::MAX).await, Ok(0), "a part is left");
@@ -70,46 +73,49 @@ fn nothing_stays_in_a_full_folder_of_what_it_did_not_take() {
 }
 
 #[test]
-fn the_simulated_bucket_is_one() {
+fn simulated_bucket_meets_the_contract() {
     let simulation = Simulation::new(SimulationOptions::new(1));
     simulation.run(async {
         let host = simulation.add_host("a");
         let bucket = simulation.bucket(host);
-        let dice = simulation.world(host).dice;
+        let rng = simulation.world(host).rng;
         suite::check(&*bucket, false).await;
-        assert_eq!(probe(&*bucket, &*dice).await, Ok(Abilities { conditions: true }));
+        assert_eq!(probe(&*bucket, &*rng).await, Ok(Capabilities { conditional_writes: true }));
         simulation.set_bucket_faults(BucketFaults { refused: 1000, ..BucketFaults::default() });
-        assert!(matches!(probe(&*bucket, &*dice).await, Err(BucketError::Unavailable(_))));
+        assert!(matches!(probe(&*bucket, &*rng).await, Err(BucketError::Unavailable(_))));
     });
 }
 
 #[test]
-fn the_probe_finds_stores_that_pass_over_conditions_or_refuse_them() {
-    let folder = tempfile::tempdir().unwrap();
+fn probe_detects_stores_that_ignore_or_reject_conditional_writes() {
+    let dir = tempfile::tempdir().unwrap();
     let world = World::real(RealOptions::default());
     run(async {
-        for refuses in [false, true] {
-            let inner = Directory::new(folder.path(), world.clone());
-            let bucket = Careless { inner, refuses };
-            assert_eq!(probe(&bucket, &*world.dice).await, Ok(Abilities { conditions: false }));
+        for rejects in [false, true] {
+            let inner = DirectoryBucket::new(dir.path(), world.clone());
+            let bucket = NoConditionalWrites { inner, rejects };
+            assert_eq!(
+                probe(&bucket, &*world.rng).await,
+                Ok(Capabilities { conditional_writes: false })
+            );
         }
     });
 }
 
 /// Knows no conditions.
-struct Careless {
-    inner: Directory,
-    refuses: bool,
+struct NoConditionalWrites {
+    inner: DirectoryBucket,
+    rejects: bool,
 }
 
-impl Bucket for Careless {
+impl Bucket for NoConditionalWrites {
     fn put(
         &self,
         key: &str,
         bytes: Bytes,
         condition: Condition,
     ) -> LocalFuture<Result<String, BucketError>> {
-        if self.refuses && condition != Condition::None {
+        if self.rejects && condition != Condition::None {
             return Box::pin(async { Err(BucketError::Refused("not implemented".to_owned())) });
         }
         self.inner.put(key, bytes, Condition::None)

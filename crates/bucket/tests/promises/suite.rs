@@ -11,36 +11,36 @@ fn bytes(text: &str) -> Bytes {
     Bytes::copy_from_slice(text.as_bytes())
 }
 
-fn not_found<T>(found: &Result<T, BucketError>) -> bool {
-    matches!(found, Err(BucketError::NotFound(_)))
+fn not_found<T>(result: &Result<T, BucketError>) -> bool {
+    matches!(result, Err(BucketError::NotFound(_)))
 }
 
-fn conflict<T>(found: &Result<T, BucketError>) -> bool {
-    matches!(found, Err(BucketError::Conflict(_)))
+fn conflict<T>(result: &Result<T, BucketError>) -> bool {
+    matches!(result, Err(BucketError::Conflict(_)))
 }
 
 /// Holds an empty bucket to all of it. A server may `hang up` on a part that it does not want, before its answer is seen.
-pub(crate) async fn check(bucket: &dyn Bucket, hangs_up: bool) {
-    an_object_is_what_was_written_last(bucket).await;
-    ranges_end_with_the_object(bucket).await;
-    a_condition_is_kept(bucket).await;
-    one_of_many_writes_a_new_object(bucket).await;
-    keys_are_listed_in_their_order(bucket).await;
-    a_large_object_appears_at_once(bucket).await;
-    what_was_begun_can_be_given_up(bucket, hangs_up).await;
-    what_others_have_begun_goes_on(bucket).await;
-    who_gives_up_leaves_nothing(bucket).await;
+pub(crate) async fn check(bucket: &dyn Bucket, may_disconnect: bool) {
+    get_returns_the_last_write(bucket).await;
+    ranges_are_clamped_to_the_object(bucket).await;
+    write_conditions_are_enforced(bucket).await;
+    only_one_concurrent_create_succeeds(bucket).await;
+    keys_are_listed_in_order(bucket).await;
+    multipart_upload_is_atomic(bucket).await;
+    incomplete_uploads_can_be_aborted(bucket, may_disconnect).await;
+    abort_skips_other_prefixes(bucket).await;
+    aborted_upload_leaves_no_data(bucket).await;
 }
 
-async fn an_object_is_what_was_written_last(bucket: &dyn Bucket) {
+async fn get_returns_the_last_write(bucket: &dyn Bucket) {
     assert!(not_found(&bucket.get("o/1").await));
     bucket.delete("o/1").await.unwrap();
     let first = bucket.put("o/1", bytes("one"), Condition::None).await.unwrap();
-    let found = bucket.get("o/1").await.unwrap();
-    assert_eq!((found.bytes, found.tag), (bytes("one"), first.clone()));
+    let object = bucket.get("o/1").await.unwrap();
+    assert_eq!((object.bytes, object.etag), (bytes("one"), first.clone()));
     let second = bucket.put("o/1", bytes("another"), Condition::None).await.unwrap();
-    let found = bucket.get("o/1").await.unwrap();
-    assert_eq!((found.bytes, &found.tag), (bytes("another"), &second));
+    let object = bucket.get("o/1").await.unwrap();
+    assert_eq!((object.bytes, &object.etag), (bytes("another"), &second));
     assert_ne!(first, second);
     bucket.put("o/1", Bytes::new(), Condition::None).await.unwrap();
     assert_eq!(bucket.get("o/1").await.unwrap().bytes, Bytes::new());
@@ -48,7 +48,7 @@ async fn an_object_is_what_was_written_last(bucket: &dyn Bucket) {
     assert!(not_found(&bucket.get("o/1").await));
 }
 
-async fn ranges_end_with_the_object(bucket: &dyn Bucket) {
+async fn ranges_are_clamped_to_the_object(bucket: &dyn Bucket) {
     bucket.put("r/1", bytes("0123456789"), Condition::None).await.unwrap();
     assert_eq!(bucket.get_range("r/1", 0..1).await, Ok(bytes("0")));
     assert_eq!(bucket.get_range("r/1", 3..7).await, Ok(bytes("3456")));
@@ -58,30 +58,30 @@ async fn ranges_end_with_the_object(bucket: &dyn Bucket) {
     assert!(not_found(&bucket.get_range("r/2", 0..1).await));
 }
 
-async fn a_condition_is_kept(bucket: &dyn Bucket) {
-    let any = Condition::Tag("\"0123456789abcdef0123456789abcdef\"".to_owned());
-    assert!(conflict(&bucket.put("c/1", bytes("x"), any).await));
+async fn write_conditions_are_enforced(bucket: &dyn Bucket) {
+    let stale_etag = Condition::Tag("\"0123456789abcdef0123456789abcdef\"".to_owned());
+    assert!(conflict(&bucket.put("c/1", bytes("x"), stale_etag).await));
     let first = bucket.put("c/1", bytes("one"), Condition::Absent).await.unwrap();
     assert!(conflict(&bucket.put("c/1", bytes("two"), Condition::Absent).await));
     let tag = Condition::Tag(first.clone());
     let second = bucket.put("c/1", bytes("two"), tag.clone()).await.unwrap();
     assert!(conflict(&bucket.put("c/1", bytes("three"), tag).await));
-    let found = bucket.get("c/1").await.unwrap();
-    assert_eq!((found.bytes, found.tag), (bytes("two"), second));
+    let object = bucket.get("c/1").await.unwrap();
+    assert_eq!((object.bytes, object.etag), (bytes("two"), second));
 }
 
-async fn one_of_many_writes_a_new_object(bucket: &dyn Bucket) {
+async fn only_one_concurrent_create_succeeds(bucket: &dyn Bucket) {
     for round in 0..4 {
         let key = format!("m/{round}");
-        let write = |who: usize| bucket.put(&key, bytes(&who.to_string()), Condition::Absent);
-        let written = join_all((0..16).map(write)).await;
-        let winners: Vec<usize> = (0..16).filter(|who| written[*who].is_ok()).collect();
-        assert_eq!(winners.len(), 1, "{written:?}");
+        let write = |writer: usize| bucket.put(&key, bytes(&writer.to_string()), Condition::Absent);
+        let results = join_all((0..16).map(write)).await;
+        let winners: Vec<usize> = (0..16).filter(|writer| results[*writer].is_ok()).collect();
+        assert_eq!(winners.len(), 1, "{results:?}");
         assert_eq!(bucket.get(&key).await.unwrap().bytes, bytes(&winners[0].to_string()));
     }
 }
 
-async fn keys_are_listed_in_their_order(bucket: &dyn Bucket) {
+async fn keys_are_listed_in_order(bucket: &dyn Bucket) {
     // A folder comes where its slash does, not where its name would.
     let keys = ["l/a-b", "l/a.b", "l/a/b", "l/a/c/d", "l/a/c/e", "l/a0", "l/b"];
     assert_eq!(BTreeSet::from(keys).into_iter().collect::<Vec<_>>(), keys);
@@ -101,70 +101,71 @@ async fn keys_are_listed_in_their_order(bucket: &dyn Bucket) {
         ("l/x", None, 100, &[]),
         ("l/", None, 0, &[]),
     ] {
-        let found = bucket.list(prefix, after, limit).await.unwrap();
-        assert_eq!(found, expected, "{prefix} after {after:?}, {limit} of them");
+        let listed = bucket.list(prefix, after, limit).await.unwrap();
+        assert_eq!(listed, expected, "{prefix} after {after:?}, {limit} of them");
     }
 }
 
-async fn a_large_object_appears_at_once(bucket: &dyn Bucket) {
-    let part = |of: u8| Bytes::from(vec![of; PART_BYTES_MIN + usize::from(of)]);
+async fn multipart_upload_is_atomic(bucket: &dyn Bucket) {
+    let part = |fill: u8| Bytes::from(vec![fill; PART_BYTES_MIN + usize::from(fill)]);
     let mut upload = bucket.upload("u/1");
-    assert!(matches!(upload.add(bytes("small")).await, Err(BucketError::Refused(_))));
-    for of in [1, 2] {
-        upload.add(part(of)).await.unwrap();
+    assert!(matches!(upload.add_part(bytes("small")).await, Err(BucketError::Refused(_))));
+    for fill in [1, 2] {
+        upload.add_part(part(fill)).await.unwrap();
     }
     assert!(not_found(&bucket.get_range("u/1", 0..1).await));
     assert_eq!(bucket.list("u/", None, 10).await.unwrap(), [""; 0]);
     upload.finish(bytes("end")).await.unwrap();
     // As after an answer that was lost.
     upload.finish(bytes("end")).await.unwrap();
-    let found = bucket.get("u/1").await.unwrap().bytes;
-    assert!(found == [&part(1)[..], &part(2), b"end"].concat());
-    let border = PART_BYTES_MIN as u64 + 1;
+    let object = bucket.get("u/1").await.unwrap().bytes;
+    assert!(object == [&part(1)[..], &part(2), b"end"].concat());
+    let boundary = PART_BYTES_MIN as u64 + 1;
     assert_eq!(
-        bucket.get_range("u/1", border - 1..border + 1).await,
+        bucket.get_range("u/1", boundary - 1..boundary + 1).await,
         Ok(Bytes::from_static(&[1, 2]))
     );
 
     let mut small = bucket.upload("u/2");
     small.finish(bytes("all of it")).await.unwrap();
     assert_eq!(bucket.get("u/2").await.unwrap().bytes, bytes("all of it"));
-    let mut even = bucket.upload("u/3");
-    even.add(part(0)).await.unwrap();
-    even.finish(Bytes::new()).await.unwrap();
+    let mut empty_last_part = bucket.upload("u/3");
+    empty_last_part.add_part(part(0)).await.unwrap();
+    empty_last_part.finish(Bytes::new()).await.unwrap();
     assert!(bucket.get("u/3").await.unwrap().bytes == part(0));
 }
 
-async fn what_was_begun_can_be_given_up(bucket: &dyn Bucket, hangs_up: bool) {
+async fn incomplete_uploads_can_be_aborted(bucket: &dyn Bucket, may_disconnect: bool) {
     let part = || Bytes::from(vec![7; PART_BYTES_MIN]);
     let mut upload = bucket.upload("g/a/1");
-    upload.add(part()).await.unwrap();
+    upload.add_part(part()).await.unwrap();
     assert_eq!(bucket.abort_uploads("g/", 0).await, Ok(0), "it was begun later");
     assert_eq!(bucket.abort_uploads("g/b", i64::MAX).await, Ok(0), "it is elsewhere");
     assert_eq!(bucket.abort_uploads("g/a/", i64::MAX).await, Ok(1));
-    let late = upload.add(part()).await;
-    let is_cut = hangs_up && matches!(late, Err(BucketError::Unavailable(_)));
-    assert!(not_found(&late) || is_cut, "{late:?}");
+    let after_abort = upload.add_part(part()).await;
+    let disconnected = may_disconnect && matches!(after_abort, Err(BucketError::Unavailable(_)));
+    assert!(not_found(&after_abort) || disconnected, "{after_abort:?}");
     assert!(not_found(&upload.finish(bytes("end")).await));
     assert!(not_found(&bucket.get("g/a/1").await));
 }
 
 /// Other applications may use the same bucket.
-async fn what_others_have_begun_goes_on(bucket: &dyn Bucket) {
-    let [mut ours, mut others] = ["i/ours/1", "i/others/1"].map(|key| bucket.upload(key));
-    for upload in [&mut ours, &mut others] {
-        upload.add(Bytes::from(vec![7; PART_BYTES_MIN])).await.unwrap();
+async fn abort_skips_other_prefixes(bucket: &dyn Bucket) {
+    let [mut own_upload, mut foreign_upload] =
+        ["i/ours/1", "i/others/1"].map(|key| bucket.upload(key));
+    for upload in [&mut own_upload, &mut foreign_upload] {
+        upload.add_part(Bytes::from(vec![7; PART_BYTES_MIN])).await.unwrap();
     }
     assert_eq!(bucket.abort_uploads("i/ours/", i64::MAX).await, Ok(1));
-    others.finish(bytes("end")).await.unwrap();
-    let found = bucket.get("i/others/1").await.unwrap().bytes;
-    assert_eq!(found.len(), PART_BYTES_MIN + 3);
+    foreign_upload.finish(bytes("end")).await.unwrap();
+    let object = bucket.get("i/others/1").await.unwrap().bytes;
+    assert_eq!(object.len(), PART_BYTES_MIN + 3);
 }
 
-async fn who_gives_up_leaves_nothing(bucket: &dyn Bucket) {
+async fn aborted_upload_leaves_no_data(bucket: &dyn Bucket) {
     bucket.upload("h/1").abort().await.unwrap();
     let mut upload = bucket.upload("h/2");
-    upload.add(Bytes::from(vec![7; PART_BYTES_MIN])).await.unwrap();
+    upload.add_part(Bytes::from(vec![7; PART_BYTES_MIN])).await.unwrap();
     upload.abort().await.unwrap();
     assert_eq!(bucket.abort_uploads("h/", i64::MAX).await, Ok(0), "there is something left");
     // As after an answer that was lost.

@@ -31,7 +31,8 @@ impl Admin {
     /// The ACLs that a filter selects, sorted. Those with codes from a newer version are left out.
     pub async fn describe_acls(&self, filter: &AclFilter) -> Result<Vec<Acl>, Error> {
         let request = filter!(DescribeAclsRequest, filter);
-        let response = self.cluster.retry(async || self.cluster.ask_any(&request).await).await?;
+        let response =
+            self.cluster.retry(async || self.cluster.send_to_any(&request).await).await?;
         Error::check(
             response.error_code,
             || "cannot list ACLs".to_owned(),
@@ -68,11 +69,12 @@ impl Admin {
         let request = CreateAclsRequest { creations: creations.collect(), ..Default::default() };
         self.cluster
             .retry(async || {
-                for (result, acl) in self.cluster.ask_any(&request).await?.results.iter().zip(acls)
+                for (result, acl) in
+                    self.cluster.send_to_any(&request).await?.results.iter().zip(acls)
                 {
-                    let about =
+                    let context =
                         || format!("ACL on {} {:?}", acl.resource_type.name(), acl.resource_name);
-                    Error::check(result.error_code, about, result.error_message.as_ref())?;
+                    Error::check(result.error_code, context, result.error_message.as_ref())?;
                 }
                 Ok(())
             })
@@ -83,13 +85,13 @@ impl Admin {
     pub async fn delete_acls(&self, filters: &[AclFilter]) -> Result<Vec<Acl>, Error> {
         let filters = filters.iter().map(|it| filter!(DeleteAclsFilter, it)).collect();
         let request = DeleteAclsRequest { filters, ..Default::default() };
-        self.retry_refused(async || {
+        self.retry_non_idempotent(async || {
             let mut deleted = Vec::new();
-            let about = || "cannot delete ACLs".to_owned();
-            for result in self.cluster.ask_any(&request).await?.filter_results {
-                Error::check(result.error_code, about, result.error_message.as_ref())?;
+            let context = || "cannot delete ACLs".to_owned();
+            for result in self.cluster.send_to_any(&request).await?.filter_results {
+                Error::check(result.error_code, context, result.error_message.as_ref())?;
                 for it in result.matching_acls {
-                    Error::check(it.error_code, about, it.error_message.as_ref())?;
+                    Error::check(it.error_code, context, it.error_message.as_ref())?;
                     let codes =
                         [it.resource_type, it.pattern_type, it.operation, it.permission_type];
                     deleted.extend(Acl::from_parts(

@@ -10,18 +10,18 @@ use crate::error::Error;
 
 /// A cluster, as its brokers describe it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ClusterFacts {
+pub struct ClusterDescription {
     /// The id that the brokers gave themselves.
     pub cluster_id: String,
     /// The broker that answers for the controller, if one does.
     pub controller: Option<i32>,
     /// The brokers that are registered and not fenced, by node id.
-    pub brokers: Vec<BrokerFacts>,
+    pub brokers: Vec<BrokerDescription>,
 }
 
 /// One broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct BrokerFacts {
+pub struct BrokerDescription {
     /// Its node id.
     pub id: i32,
     /// Where clients connect: `host:port`.
@@ -32,7 +32,7 @@ pub struct BrokerFacts {
 
 /// One log directory of a broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct LogDirFacts {
+pub struct LogDirDescription {
     /// Where it is on the broker.
     pub path: String,
     /// Bytes of its volume, if known.
@@ -48,25 +48,25 @@ impl Admin {
     ///
     /// # Errors
     /// When nobody answers.
-    pub async fn describe_cluster(&self) -> Result<ClusterFacts, Error> {
+    pub async fn describe_cluster(&self) -> Result<ClusterDescription, Error> {
         let body = DescribeClusterRequest { endpoint_type: 1, ..Default::default() };
         self.cluster
             .retry(async || {
-                let answer = self.cluster.ask_any(&body).await?;
-                let about = || "the cluster".to_owned();
-                Error::check(answer.error_code, about, answer.error_message.as_ref())?;
-                let brokers = answer.brokers.iter().filter(|broker| !broker.is_fenced);
+                let response = self.cluster.send_to_any(&body).await?;
+                let context = || "the cluster".to_owned();
+                Error::check(response.error_code, context, response.error_message.as_ref())?;
+                let brokers = response.brokers.iter().filter(|broker| !broker.is_fenced);
                 let mut brokers: Vec<_> = brokers
-                    .map(|broker| BrokerFacts {
+                    .map(|broker| BrokerDescription {
                         id: broker.broker_id,
                         address: format!("{}:{}", broker.host, broker.port),
                         rack: broker.rack.as_ref().map(ToString::to_string),
                     })
                     .collect();
                 brokers.sort_by_key(|broker| broker.id);
-                Ok(ClusterFacts {
-                    cluster_id: answer.cluster_id.to_string(),
-                    controller: Some(answer.controller_id).filter(|id| *id >= 0),
+                Ok(ClusterDescription {
+                    cluster_id: response.cluster_id.to_string(),
+                    controller: Some(response.controller_id).filter(|id| *id >= 0),
                     brokers,
                 })
             })
@@ -83,7 +83,8 @@ impl Admin {
             include_cluster_authorized_operations: true,
             ..Default::default()
         };
-        let response = self.cluster.retry(async || self.cluster.ask_any(&request).await).await?;
+        let response =
+            self.cluster.retry(async || self.cluster.send_to_any(&request).await).await?;
         Ok(response.cluster_authorized_operations & (1 << wire::acl::Operation::Describe as i32)
             != 0)
     }
@@ -92,24 +93,24 @@ impl Admin {
     ///
     /// # Errors
     /// When it does not answer, or one of its directories failed.
-    pub async fn describe_log_dirs(&self, id: i32) -> Result<Vec<LogDirFacts>, Error> {
+    pub async fn describe_log_dirs(&self, id: i32) -> Result<Vec<LogDirDescription>, Error> {
         let body = DescribeLogDirsRequest { topics: None, ..Default::default() };
         self.cluster
             .retry(async || {
-                let answer = self.cluster.ask_named_broker(id, &body).await?;
-                Error::check(answer.error_code, || format!("broker {id}"), None)?;
+                let response = self.cluster.send_to_explicit_broker(id, &body).await?;
+                Error::check(response.error_code, || format!("broker {id}"), None)?;
                 let mut dirs = Vec::new();
-                for dir in &answer.results {
-                    let about = || format!("broker {id}, {}", dir.log_dir);
-                    Error::check(dir.error_code, about, None)?;
+                for dir in &response.results {
+                    let context = || format!("broker {id}, {}", dir.log_dir);
+                    Error::check(dir.error_code, context, None)?;
                     let partitions = dir.topics.iter().flat_map(|topic| {
                         let name = topic.name.to_string();
-                        topic.partitions.iter().map(move |found| {
-                            let partition = TopicPartition::new(&name, found.partition_index);
-                            (partition, found.partition_size)
+                        topic.partitions.iter().map(move |entry| {
+                            let partition = TopicPartition::new(&name, entry.partition_index);
+                            (partition, entry.partition_size)
                         })
                     });
-                    dirs.push(LogDirFacts {
+                    dirs.push(LogDirDescription {
                         path: dir.log_dir.to_string(),
                         total_bytes: Some(dir.total_bytes).filter(|bytes| *bytes >= 0),
                         usable_bytes: Some(dir.usable_bytes).filter(|bytes| *bytes >= 0),

@@ -9,11 +9,11 @@ use wire::incremental_alter_configs::request::{AlterConfigsResource, AlterableCo
 use wire::{DescribeConfigsRequest, ErrorCode, IncrementalAlterConfigsRequest, Str};
 
 use super::Admin;
-use super::topics::no_answer;
+use super::topics::missing_result;
 use crate::error::Error;
 
 /// Topics whose settings are asked for in one request: an answer has some forty for each.
-const TOPICS_AT_ONCE: usize = 100;
+const TOPICS_PER_REQUEST: usize = 100;
 
 /// Whose settings.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -143,38 +143,40 @@ impl Admin {
             include_documentation: with_documentation,
             ..Default::default()
         };
-        let found = self
+        let result = self
             .cluster
             .retry(async || {
-                let answer = match resource {
+                let response = match resource {
                     // A broker knows only its own settings.
                     ConfigResource::Broker(Some(id)) | ConfigResource::BrokerLogger(id) => {
-                        self.cluster.ask_named_broker(*id, &body).await?
+                        self.cluster.send_to_explicit_broker(*id, &body).await?
                     }
                     ConfigResource::Broker(None)
                     | ConfigResource::Topic(_)
-                    | ConfigResource::Group(_) => self.cluster.ask_any(&body).await?,
+                    | ConfigResource::Group(_) => self.cluster.send_to_any(&body).await?,
                 };
-                let found = answer.results.into_iter().next();
-                let found = found.ok_or_else(|| no_answer(&resource.to_string()))?;
-                let about = || resource.to_string();
-                let refused = Error::check(found.error_code, about, found.error_message.as_ref());
-                match refused {
+                let result = response.results.into_iter().next();
+                let result = result.ok_or_else(|| missing_result(&resource.to_string()))?;
+                let context = || resource.to_string();
+                let checked =
+                    Error::check(result.error_code, context, result.error_message.as_ref());
+                match checked {
                     Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {
                         Ok(Err(error))
                     }
-                    other => other.map(|()| Ok(found)),
+                    other => other.map(|()| Ok(result)),
                 }
             })
             .await??;
-        Ok(found.configs.into_iter().map(entry).collect())
+        Ok(result.configs.into_iter().map(config_entry).collect())
     }
 
     /// The settings that a group overrides.
     pub async fn group_overrides(&self, group: &str) -> Result<BTreeMap<String, String>, Error> {
-        let all = self.describe_configs(&ConfigResource::Group(group.to_owned()), false).await?;
-        let own = all.into_values().filter(|it| it.source == ConfigSource::Group);
-        Ok(own.map(|it| (it.name, it.value.unwrap_or_default())).collect())
+        let entries =
+            self.describe_configs(&ConfigResource::Group(group.to_owned()), false).await?;
+        let overrides = entries.into_values().filter(|it| it.source == ConfigSource::Group);
+        Ok(overrides.map(|it| (it.name, it.value.unwrap_or_default())).collect())
     }
 
     /// The settings of each of these topics, by name. Topics that do not exist are left out.
@@ -185,9 +187,9 @@ impl Admin {
         &self,
         topics: &[String],
     ) -> Result<BTreeMap<String, BTreeMap<String, ConfigEntry>>, Error> {
-        let mut all = BTreeMap::new();
-        for some in topics.chunks(TOPICS_AT_ONCE) {
-            let resources = some.iter().map(|name| DescribeConfigsResource {
+        let mut by_topic = BTreeMap::new();
+        for chunk in topics.chunks(TOPICS_PER_REQUEST) {
+            let resources = chunk.iter().map(|name| DescribeConfigsResource {
                 resource_type: 2,
                 resource_name: name.into(),
                 configuration_keys: None,
@@ -195,13 +197,14 @@ impl Admin {
             });
             let body =
                 DescribeConfigsRequest { resources: resources.collect(), ..Default::default() };
-            let answer = self.cluster.retry(async || self.cluster.ask_any(&body).await).await?;
-            for found in answer.results.into_iter().filter(|found| found.error_code == 0) {
-                let settings = found.configs.into_iter().map(entry).collect();
-                all.insert(found.resource_name.to_string(), settings);
+            let response =
+                self.cluster.retry(async || self.cluster.send_to_any(&body).await).await?;
+            for result in response.results.into_iter().filter(|result| result.error_code == 0) {
+                let settings = result.configs.into_iter().map(config_entry).collect();
+                by_topic.insert(result.resource_name.to_string(), settings);
             }
         }
-        Ok(all)
+        Ok(by_topic)
     }
 
     /// Changes settings of `resource`, all or none: `Some` sets, `None` goes back to the default.
@@ -234,18 +237,20 @@ impl Admin {
         };
         self.cluster
             .retry(async || {
-                let answer = match resource {
+                let response = match resource {
                     ConfigResource::Broker(Some(id)) | ConfigResource::BrokerLogger(id) => {
-                        self.cluster.ask_named_broker(*id, &body).await?
+                        self.cluster.send_to_explicit_broker(*id, &body).await?
                     }
                     ConfigResource::Broker(None)
                     | ConfigResource::Topic(_)
-                    | ConfigResource::Group(_) => self.cluster.ask_any(&body).await?,
+                    | ConfigResource::Group(_) => self.cluster.send_to_any(&body).await?,
                 };
-                let about = || resource.to_string();
-                let found = answer.responses.first().ok_or_else(|| no_answer(&about()))?;
-                let refused = Error::check(found.error_code, about, found.error_message.as_ref());
-                match refused {
+                let context = || resource.to_string();
+                let result =
+                    response.responses.first().ok_or_else(|| missing_result(&context()))?;
+                let checked =
+                    Error::check(result.error_code, context, result.error_message.as_ref());
+                match checked {
                     Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {
                         Ok(Err(error))
                     }
@@ -256,14 +261,14 @@ impl Admin {
     }
 }
 
-fn entry(from: DescribeConfigsResourceResult) -> (String, ConfigEntry) {
+fn config_entry(result: DescribeConfigsResourceResult) -> (String, ConfigEntry) {
     let entry = ConfigEntry {
-        name: from.name.to_string(),
-        value: from.value.map(|value| value.to_string()),
-        source: ConfigSource::from_number(from.config_source),
-        is_read_only: from.read_only,
-        is_sensitive: from.is_sensitive,
-        documentation: from.documentation.map(|text| text.to_string()),
+        name: result.name.to_string(),
+        value: result.value.map(|value| value.to_string()),
+        source: ConfigSource::from_number(result.config_source),
+        is_read_only: result.read_only,
+        is_sensitive: result.is_sensitive,
+        documentation: result.documentation.map(|text| text.to_string()),
     };
     (entry.name.clone(), entry)
 }

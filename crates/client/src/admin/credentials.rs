@@ -46,17 +46,18 @@ impl Admin {
     ) -> Result<Vec<CredentialInfo>, Error> {
         let users = user.map(|name| vec![UserName { name: name.into(), ..Default::default() }]);
         let request = DescribeUserScramCredentialsRequest { users, ..Default::default() };
-        let response = self.cluster.retry(async || self.cluster.ask_any(&request).await).await?;
-        let about = || "cannot list users".to_owned();
-        Error::check(response.error_code, about, response.error_message.as_ref())?;
-        let mut all = Vec::new();
+        let response =
+            self.cluster.retry(async || self.cluster.send_to_any(&request).await).await?;
+        let context = || "cannot list users".to_owned();
+        Error::check(response.error_code, context, response.error_message.as_ref())?;
+        let mut credentials = Vec::new();
         for result in response
             .results
             .iter()
             .filter(|it| it.error_code != ErrorCode::ResourceNotFound.number())
         {
-            Error::check(result.error_code, about, result.error_message.as_ref())?;
-            all.extend(result.credential_infos.iter().filter_map(|it| {
+            Error::check(result.error_code, context, result.error_message.as_ref())?;
+            credentials.extend(result.credential_infos.iter().filter_map(|it| {
                 Some(CredentialInfo {
                     user: result.user.to_string(),
                     hash: Hash::from_code(it.mechanism)?,
@@ -64,14 +65,15 @@ impl Admin {
                 })
             }));
         }
-        Ok(all)
+        Ok(credentials)
     }
 
     /// The broker's warning if a static user has this name. Stored credentials do not change that user's password.
     pub async fn static_user_warning(&self, user: &str) -> Result<Option<String>, Error> {
         let users = Some(vec![UserName { name: user.into(), ..Default::default() }]);
         let request = DescribeUserScramCredentialsRequest { users, ..Default::default() };
-        let response = self.cluster.retry(async || self.cluster.ask_any(&request).await).await?;
+        let response =
+            self.cluster.retry(async || self.cluster.send_to_any(&request).await).await?;
         let mut fields = response.results.iter().flat_map(|it| it.unknown.as_slice());
         let warning = fields.find(|it| it.tag == STATIC_USER_TAG);
         Ok(warning.map(|it| String::from_utf8_lossy(&it.bytes).into_owned()))
@@ -81,7 +83,7 @@ impl Admin {
     pub async fn set_credential(&self, credential: &NewCredential<'_>) -> Result<(), Error> {
         let NewCredential { user, hash, password, iterations, salt } = *credential;
         let salt = salt
-            .map_or_else(|| scram::nonce(&*self.cluster.world().dice).into_bytes(), <[u8]>::to_vec);
+            .map_or_else(|| scram::nonce(&*self.cluster.world().rng).into_bytes(), <[u8]>::to_vec);
         let upsertion = ScramCredentialUpsertion {
             name: user.into(),
             mechanism: hash as i8,
@@ -107,7 +109,7 @@ impl Admin {
         };
         let request =
             AlterUserScramCredentialsRequest { deletions: vec![deletion], ..Default::default() };
-        match self.retry_refused(async || self.alter_credentials(&request).await).await {
+        match self.retry_non_idempotent(async || self.alter_credentials(&request).await).await {
             Err(error) if error.code() == Some(ErrorCode::ResourceNotFound) => Ok(false),
             result => result.map(|()| true),
         }
@@ -117,7 +119,7 @@ impl Admin {
         &self,
         request: &AlterUserScramCredentialsRequest,
     ) -> Result<(), Error> {
-        let results = self.cluster.ask_any(request).await?.results;
+        let results = self.cluster.send_to_any(request).await?.results;
         results.iter().try_for_each(|it| {
             Error::check(it.error_code, || format!("user {:?}", it.user), it.error_message.as_ref())
         })

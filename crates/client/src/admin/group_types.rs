@@ -38,13 +38,13 @@ impl Admin {
         use GroupKind::{Classic, Consumer, Share, Streams};
         // A group may become classic between two of these requests.
         for kind in [Classic, Consumer, Share, Streams, Classic] {
-            let found = match kind {
+            let result = match kind {
                 Classic => Ok(self.describe_classic_group(group).await?),
                 Consumer => self.describe_consumer_group(group).await.map(Some),
                 Share => self.describe_share_group(group).await,
                 Streams => self.describe_streams_group(group).await.map(Some),
             };
-            match found {
+            match result {
                 Ok(None) | Err(Error::Unsupported { .. }) => {}
                 Err(error)
                     if matches!(
@@ -55,7 +55,7 @@ impl Admin {
                                 | ErrorCode::InvalidGroupId
                         )
                     ) => {}
-                found => return found,
+                result => return result,
             }
         }
         Ok(None)
@@ -72,8 +72,8 @@ impl Admin {
         }
         let committed = self.fetch_offsets(group).await?.into_iter();
         Ok(committed
-            .map(|(at, it)| {
-                (at, ShareOffset { start: it.offset, lag: None, pending_dead_letters: 0 })
+            .map(|(partition, it)| {
+                (partition, ShareOffset { start: it.offset, lag: None, pending_dead_letters: 0 })
             })
             .collect())
     }
@@ -82,12 +82,12 @@ impl Admin {
         let request =
             ConsumerGroupDescribeRequest { group_ids: vec![group.into()], ..Default::default() };
         let (coordinator, response) = self
-            .ask_group(group, &request, |it| {
+            .call_coordinator(group, &request, |it| {
                 it.groups.first().map(|it| (it.error_code, &it.error_message))
             })
             .await?;
-        let found = &response.groups[0];
-        let members = found.members.iter().map(|member| MemberDescription {
+        let described = &response.groups[0];
+        let members = described.members.iter().map(|member| MemberDescription {
             id: member.member_id.to_string(),
             instance_id: member.instance_id.as_ref().map(ToString::to_string),
             client_id: member.client_id.to_string(),
@@ -101,9 +101,9 @@ impl Admin {
         });
         Ok(GroupDescription {
             kind: GroupKind::Consumer,
-            state: found.group_state.to_string(),
+            state: described.group_state.to_string(),
             protocol_type: "consumer".to_owned(),
-            protocol: found.assignor_name.to_string(),
+            protocol: described.assignor_name.to_string(),
             coordinator,
             members: members.collect(),
         })
@@ -114,13 +114,14 @@ impl Admin {
         let request =
             StreamsGroupDescribeRequest { group_ids: vec![group.into()], ..Default::default() };
         let (coordinator, response) = self
-            .ask_group(group, &request, |it| {
+            .call_coordinator(group, &request, |it| {
                 it.groups.first().map(|it| (it.error_code, &it.error_message))
             })
             .await?;
-        let found = &response.groups[0];
-        let subtopologies = found.topology.iter().flat_map(|it| it.subtopologies.iter().flatten());
-        let members = found.members.iter().map(|member| {
+        let described = &response.groups[0];
+        let subtopologies =
+            described.topology.iter().flat_map(|it| it.subtopologies.iter().flatten());
+        let members = described.members.iter().map(|member| {
             let mut inputs = Vec::new();
             for tasks in &member.assignment.active_tasks {
                 for it in
@@ -143,9 +144,9 @@ impl Admin {
         });
         Ok(GroupDescription {
             kind: GroupKind::Streams,
-            state: found.group_state.to_string(),
+            state: described.group_state.to_string(),
             protocol_type: "streams".to_owned(),
-            protocol: found.assignor_name.as_deref().unwrap_or_default().to_owned(),
+            protocol: described.assignor_name.as_deref().unwrap_or_default().to_owned(),
             coordinator,
             members: members.collect(),
         })

@@ -9,7 +9,7 @@ use wire::{
     ResetGroupOffsetsRequest, ResetGroupOffsetsResponse,
 };
 
-use super::topics::no_answer;
+use super::topics::missing_result;
 use super::{Admin, GroupKind};
 use crate::TopicPartition;
 use crate::error::Error;
@@ -69,12 +69,12 @@ pub struct GroupReset {
     /// Drop the members first, instead of refusing while there are any.
     pub fence: bool,
     /// The new committed offsets.
-    pub to: BTreeMap<TopicPartition, i64>,
+    pub offsets: BTreeMap<TopicPartition, i64>,
 }
 
 /// What a reset did.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ResetDone {
+pub struct ResetOutcome {
     /// The token had been carried out before; nothing was done now.
     pub already_done: bool,
     /// The group's generation after it.
@@ -96,9 +96,10 @@ impl Admin {
                 let brokers = self.cluster.metadata(Some(&[])).await?.brokers;
                 let mut groups = Vec::new();
                 for id in brokers.into_keys() {
-                    let answer = self.cluster.ask_broker(id, &ListGroupsRequest::default()).await?;
-                    Error::check(answer.error_code, || format!("groups of broker {id}"), None)?;
-                    groups.extend(answer.groups.into_iter().map(|group| GroupListing {
+                    let response =
+                        self.cluster.send_to_broker(id, &ListGroupsRequest::default()).await?;
+                    Error::check(response.error_code, || format!("groups of broker {id}"), None)?;
+                    groups.extend(response.groups.into_iter().map(|group| GroupListing {
                         id: group.group_id.to_string(),
                         state: group.group_state.to_string(),
                         protocol_type: group.protocol_type.to_string(),
@@ -118,36 +119,39 @@ impl Admin {
     ) -> Result<Option<GroupDescription>, Error> {
         let body = DescribeGroupsRequest { groups: vec![group.into()], ..Default::default() };
         let timeout = self.cluster.options().request_timeout;
-        let about = || format!("group {group}");
+        let context = || format!("group {group}");
         self.cluster
             .retry(async || {
                 let coordinator = self.cluster.coordinator(group).await?;
-                let answer = self.cluster.ask_coordinator(group, &body, timeout).await?;
-                let found = answer.groups.into_iter().next().ok_or_else(|| no_answer(&about()))?;
-                if found.error_code == ErrorCode::GroupIdNotFound.number() {
+                let response = self.cluster.send_to_coordinator(group, &body, timeout).await?;
+                let result =
+                    response.groups.into_iter().next().ok_or_else(|| missing_result(&context()))?;
+                if result.error_code == ErrorCode::GroupIdNotFound.number() {
                     return Ok(None);
                 }
-                Error::check(found.error_code, about, found.error_message.as_ref())?;
+                Error::check(result.error_code, context, result.error_message.as_ref())?;
                 // Before version 6, a group that does not exist is dead.
-                if found.group_state == "Dead" {
+                if result.group_state == "Dead" {
                     return Ok(None);
                 }
-                let is_consumer = found.protocol_type == "consumer";
-                let members = found.members.iter().map(|member| MemberDescription {
+                let is_consumer = result.protocol_type == "consumer";
+                let members = result.members.iter().map(|member| MemberDescription {
                     id: member.member_id.to_string(),
                     instance_id: member.group_instance_id.as_ref().map(ToString::to_string),
                     client_id: member.client_id.to_string(),
                     host: member.client_host.to_string(),
                     partitions: match is_consumer {
-                        true => assignment(member.member_assignment.clone()).unwrap_or_default(),
+                        true => {
+                            decode_assignment(member.member_assignment.clone()).unwrap_or_default()
+                        }
                         false => Vec::new(),
                     },
                 });
                 Ok(Some(GroupDescription {
                     kind: GroupKind::Classic,
-                    state: found.group_state.to_string(),
-                    protocol_type: found.protocol_type.to_string(),
-                    protocol: found.protocol_data.to_string(),
+                    state: result.group_state.to_string(),
+                    protocol_type: result.protocol_type.to_string(),
+                    protocol: result.protocol_data.to_string(),
                     coordinator,
                     members: members.collect(),
                 }))
@@ -163,12 +167,12 @@ impl Admin {
     pub async fn delete_group(&self, group: &str) -> Result<(), Error> {
         let body = DeleteGroupsRequest { groups_names: vec![group.into()], ..Default::default() };
         let timeout = self.cluster.options().request_timeout;
-        let about = || format!("group {group}");
+        let context = || format!("group {group}");
         self.cluster
             .retry(async || {
-                let answer = self.cluster.ask_coordinator(group, &body, timeout).await?;
-                let found = answer.results.first().ok_or_else(|| no_answer(&about()))?;
-                Error::check(found.error_code, about, found.error_message.as_ref())
+                let response = self.cluster.send_to_coordinator(group, &body, timeout).await?;
+                let result = response.results.first().ok_or_else(|| missing_result(&context()))?;
+                Error::check(result.error_code, context, result.error_message.as_ref())
             })
             .await
     }
@@ -178,9 +182,9 @@ impl Admin {
     ///
     /// # Errors
     /// When the coordinator refuses, among others with [`ErrorCode::NonEmptyGroup`], or is no Klamm.
-    pub async fn reset_group_offsets(&self, reset: &GroupReset) -> Result<ResetDone, Error> {
+    pub async fn reset_group_offsets(&self, reset: &GroupReset) -> Result<ResetOutcome, Error> {
         let mut topics: BTreeMap<&str, Vec<ResetPartition>> = BTreeMap::new();
-        for (partition, offset) in &reset.to {
+        for (partition, offset) in &reset.offsets {
             topics.entry(&partition.topic).or_default().push(ResetPartition {
                 index: partition.partition,
                 offset: *offset,
@@ -212,10 +216,10 @@ impl Admin {
         &self,
         group: &str,
         token: &str,
-    ) -> Result<Option<ResetDone>, Error> {
+    ) -> Result<Option<ResetOutcome>, Error> {
         // A known token is answered before anything else is looked at; an unknown one fails, because no
         // group can be at this generation. So the question changes nothing.
-        let nowhere = ResetTopic {
+        let placeholder = ResetTopic {
             name: "-".into(),
             partitions: vec![ResetPartition::default()],
             ..Default::default()
@@ -225,11 +229,11 @@ impl Admin {
             token: token.into(),
             expected_generation: i32::MAX,
             mode: 0,
-            topics: vec![nowhere],
+            topics: vec![placeholder],
             ..Default::default()
         };
         match self.reset(group, &body).await {
-            Ok(done) => Ok(Some(done)),
+            Ok(outcome) => Ok(Some(outcome)),
             Err(Error::Refused {
                 code:
                     ErrorCode::IllegalGeneration
@@ -246,43 +250,44 @@ impl Admin {
         &self,
         group: &str,
         body: &ResetGroupOffsetsRequest,
-    ) -> Result<ResetDone, Error> {
+    ) -> Result<ResetOutcome, Error> {
         let timeout = self.cluster.options().request_timeout;
-        let about = || format!("group {group}");
+        let context = || format!("group {group}");
         self.cluster
             .retry(async || {
-                let answer = self.cluster.ask_coordinator(group, body, timeout).await?;
-                let refused = Error::check(answer.error_code, about, answer.error_message.as_ref());
-                match refused {
+                let response = self.cluster.send_to_coordinator(group, body, timeout).await?;
+                let checked =
+                    Error::check(response.error_code, context, response.error_message.as_ref());
+                match checked {
                     // Waiting makes no partitions.
                     Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {
                         Ok(Err(error))
                     }
-                    other => other.map(|()| reset_done(&answer)),
+                    other => other.map(|()| reset_outcome(&response)),
                 }
             })
             .await?
     }
 }
 
-fn reset_done(answer: &ResetGroupOffsetsResponse) -> Result<ResetDone, Error> {
+fn reset_outcome(response: &ResetGroupOffsetsResponse) -> Result<ResetOutcome, Error> {
     let (mut previous, mut overwritten) = (BTreeMap::new(), BTreeSet::new());
-    for topic in &answer.topics {
-        for found in &topic.partitions {
-            let partition = TopicPartition::new(&*topic.name, found.index);
-            Error::check(found.error_code, || partition.to_string(), None)?;
-            if found.overwritten {
+    for topic in &response.topics {
+        for result in &topic.partitions {
+            let partition = TopicPartition::new(&*topic.name, result.index);
+            Error::check(result.error_code, || partition.to_string(), None)?;
+            if result.overwritten {
                 overwritten.insert(partition.clone());
             }
-            previous.insert(partition, Some(found.previous_offset).filter(|at| *at >= 0));
+            previous.insert(partition, Some(result.previous_offset).filter(|offset| *offset >= 0));
         }
     }
-    let ResetGroupOffsetsResponse { already_done, generation, .. } = *answer;
-    Ok(ResetDone { already_done, generation, previous, overwritten })
+    let ResetGroupOffsetsResponse { already_done, generation, .. } = *response;
+    Ok(ResetOutcome { already_done, generation, previous, overwritten })
 }
 
 /// The partitions in a member's assignment: a version, then the message at that version.
-pub(crate) fn assignment(bytes: bytes::Bytes) -> Option<Vec<TopicPartition>> {
+pub(crate) fn decode_assignment(bytes: bytes::Bytes) -> Option<Vec<TopicPartition>> {
     if bytes.is_empty() {
         return Some(Vec::new());
     }

@@ -14,6 +14,7 @@ pub mod credentials;
 pub mod features;
 mod group_types;
 pub mod groups;
+pub mod maintenance;
 pub mod offsets;
 pub mod placement;
 pub mod quorum;
@@ -21,32 +22,33 @@ pub mod quotas;
 pub mod replicas;
 pub mod schemas;
 pub mod share;
-pub mod tiers;
+pub mod tiered_storage;
 pub mod topics;
 pub mod transactions;
-pub mod upkeep;
 pub mod voters;
 
 pub use acls::{Acl, AclFilter, Operation, PatternType, Permission, ResourceType};
-pub use brokers::{BrokerFacts, ClusterFacts, LogDirFacts};
+pub use brokers::{BrokerDescription, ClusterDescription, LogDirDescription};
 pub use configs::{ConfigEntry, ConfigResource, ConfigSource};
 pub use credentials::{CredentialInfo, NewCredential};
-pub use features::{FeatureFacts, LevelChange};
+pub use features::{FeatureDescription, UpgradeType};
 pub use group_types::GroupKind;
-pub use groups::{GroupDescription, GroupListing, GroupReset, MemberDescription, ResetDone};
-pub use offsets::{Committed, FoundOffset, OffsetAt};
-pub use quorum::QuorumFacts;
+pub use groups::{GroupDescription, GroupListing, GroupReset, MemberDescription, ResetOutcome};
+pub use maintenance::{
+    BalancePlan, BrokerDetails, ConfigProblem, DrainMode, ImpactKind, LeaseDescription,
+    PlannedChange, PlannedLoad, RestartCheckResult, RestartImpact,
+};
+pub use offsets::{CommittedOffset, ListedOffset, OffsetSpec};
+pub use quorum::QuorumDescription;
 pub use quotas::QuotaEntity;
-pub use replicas::{Elections, PREVIEW_UNCLEAN_ELECTION, PerPartition, ReplicaMove};
+pub use replicas::{
+    ElectionResults, OngoingReassignment, PREVIEW_UNCLEAN_ELECTION, PartitionResults,
+};
 pub use share::{PENDING_DEAD_LETTERS_TAG, ShareOffset};
-pub use tiers::VerifiedSegment;
+pub use tiered_storage::VerifiedSegment;
 pub use topics::{ChangedTopics, CreatedTopic, NewTopic};
 pub use transactions::{OpenTransaction, TransactionDescription, TransactionListing};
-pub use upkeep::{
-    BalancePlan, BrokerStanding, ConfigProblem, DrainMode, HarmFacts, HarmKind, LeaseFacts,
-    PlannedChange, PlannedShare, RestartVerdict,
-};
-pub use voters::VoterFacts;
+pub use voters::VoterStatus;
 
 /// Asks and changes what is around the records. Cheap to clone.
 #[derive(Clone)]
@@ -67,7 +69,7 @@ impl Admin {
 
     /// As [`Cluster::retry`], for what must not be done twice: only a refusal is a reason to ask again.
     /// When an answer was lost, nobody knows whether it was done.
-    async fn retry_refused<T>(
+    async fn retry_non_idempotent<T>(
         &self,
         mut attempt: impl AsyncFnMut() -> Result<T, Error>,
     ) -> Result<T, Error> {

@@ -18,15 +18,15 @@ use crate::consumer::Isolation;
 use crate::error::Error;
 
 /// The newest version of OffsetCommit and OffsetFetch that names topics by name.
-pub(crate) const OFFSETS_BY_NAME: i16 = 9;
+pub(crate) const TOPIC_NAME_MAX_VERSION: i16 = 9;
 /// The timestamp in a ListTimestamps response if offsets remain, but none of them holds a data record.
 pub const ONLY_MARKERS: i64 = -2;
 /// The first version of OffsetFetch that asks for several groups.
-const FETCH_GROUPS: i16 = 8;
+const MULTI_GROUP_MIN_VERSION: i16 = 8;
 
 /// Where in a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum OffsetAt {
+pub enum OffsetSpec {
     /// The first record that is still there.
     Earliest,
     /// Behind the last record.
@@ -41,7 +41,7 @@ pub enum OffsetAt {
     LatestTiered,
 }
 
-impl OffsetAt {
+impl OffsetSpec {
     fn number(self) -> i64 {
         match self {
             Self::Latest => -1,
@@ -50,14 +50,14 @@ impl OffsetAt {
             Self::EarliestLocal => -4,
             Self::LatestTiered => -5,
             // Below lie Kafka's special values.
-            Self::Time(at) => at.max(0),
+            Self::Time(timestamp) => timestamp.max(0),
         }
     }
 }
 
 /// An offset that was found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct FoundOffset {
+pub struct ListedOffset {
     /// The offset.
     pub offset: i64,
     /// The record's timestamp; -1 if it was not looked at.
@@ -68,7 +68,7 @@ pub struct FoundOffset {
 
 /// An offset that a group has committed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Committed {
+pub struct CommittedOffset {
     /// Where the group goes on.
     pub offset: i64,
     /// The epoch of the leader that wrote the record before it; -1 if not known.
@@ -85,11 +85,11 @@ impl Admin {
     /// When a leader cannot be asked, or refuses.
     pub async fn list_offsets(
         &self,
-        at: OffsetAt,
-        of: &BTreeSet<TopicPartition>,
+        spec: OffsetSpec,
+        partitions: &BTreeSet<TopicPartition>,
         isolation: Isolation,
-    ) -> Result<BTreeMap<TopicPartition, FoundOffset>, Error> {
-        self.cluster.retry(async || self.list_offsets_once(at, of, isolation).await).await
+    ) -> Result<BTreeMap<TopicPartition, ListedOffset>, Error> {
+        self.cluster.retry(async || self.list_offsets_once(spec, partitions, isolation).await).await
     }
 
     /// As [`Admin::list_offsets`], where a partition without a record for the time stands at its end.
@@ -98,37 +98,38 @@ impl Admin {
     /// As [`Admin::list_offsets`].
     pub async fn offsets_or_end(
         &self,
-        at: OffsetAt,
-        of: &BTreeSet<TopicPartition>,
+        spec: OffsetSpec,
+        partitions: &BTreeSet<TopicPartition>,
         isolation: Isolation,
     ) -> Result<BTreeMap<TopicPartition, i64>, Error> {
-        let mut found = self.list_offsets(at, of, isolation).await?;
-        let missing: BTreeSet<_> = of.iter().filter(|p| !found.contains_key(*p)).cloned().collect();
-        if !missing.is_empty() && !matches!(at, OffsetAt::Earliest | OffsetAt::Latest) {
-            found.extend(self.list_offsets(OffsetAt::Latest, &missing, isolation).await?);
+        let mut listed = self.list_offsets(spec, partitions, isolation).await?;
+        let missing: BTreeSet<_> =
+            partitions.iter().filter(|p| !listed.contains_key(*p)).cloned().collect();
+        if !missing.is_empty() && !matches!(spec, OffsetSpec::Earliest | OffsetSpec::Latest) {
+            listed.extend(self.list_offsets(OffsetSpec::Latest, &missing, isolation).await?);
         }
-        Ok(found.into_iter().map(|(partition, found)| (partition, found.offset)).collect())
+        Ok(listed.into_iter().map(|(partition, listed)| (partition, listed.offset)).collect())
     }
 
     async fn list_offsets_once(
         &self,
-        at: OffsetAt,
-        of: &BTreeSet<TopicPartition>,
+        spec: OffsetSpec,
+        partitions: &BTreeSet<TopicPartition>,
         isolation: Isolation,
-    ) -> Result<BTreeMap<TopicPartition, FoundOffset>, Error> {
+    ) -> Result<BTreeMap<TopicPartition, ListedOffset>, Error> {
         let mut offsets = BTreeMap::new();
-        for (leader, partitions) in self.by_leader(of).await? {
+        for (leader, leader_partitions) in self.by_leader(partitions).await? {
             let mut topics: BTreeMap<&str, Vec<ListOffsetsPartition>> = BTreeMap::new();
-            for partition in &partitions {
+            for partition in &leader_partitions {
                 topics.entry(&partition.topic).or_default().push(ListOffsetsPartition {
                     partition_index: partition.partition,
-                    timestamp: at.number(),
+                    timestamp: spec.number(),
                     ..Default::default()
                 });
             }
-            let topics = topics.into_iter().map(|(name, partitions)| ListOffsetsTopic {
+            let topics = topics.into_iter().map(|(name, leader_partitions)| ListOffsetsTopic {
                 name: name.into(),
-                partitions,
+                partitions: leader_partitions,
                 ..Default::default()
             });
             let body = ListOffsetsRequest {
@@ -137,15 +138,15 @@ impl Admin {
                 topics: topics.collect(),
                 ..Default::default()
             };
-            let answer = self.cluster.ask_broker(leader, &body).await?;
-            for topic in &answer.topics {
-                for found in &topic.partitions {
-                    let partition = TopicPartition::new(&*topic.name, found.partition_index);
-                    Error::check(found.error_code, || partition.to_string(), None)?;
-                    if found.offset >= 0 {
-                        let (offset, timestamp) = (found.offset, found.timestamp);
-                        let leader_epoch = found.leader_epoch;
-                        offsets.insert(partition, FoundOffset { offset, timestamp, leader_epoch });
+            let response = self.cluster.send_to_broker(leader, &body).await?;
+            for topic in &response.topics {
+                for result in &topic.partitions {
+                    let partition = TopicPartition::new(&*topic.name, result.partition_index);
+                    Error::check(result.error_code, || partition.to_string(), None)?;
+                    if result.offset >= 0 {
+                        let (offset, timestamp) = (result.offset, result.timestamp);
+                        let leader_epoch = result.leader_epoch;
+                        offsets.insert(partition, ListedOffset { offset, timestamp, leader_epoch });
                     }
                 }
             }
@@ -160,46 +161,48 @@ impl Admin {
     /// When a leader cannot be asked, or refuses.
     pub async fn list_timestamps(
         &self,
-        of: &BTreeMap<TopicPartition, i64>,
+        offsets: &BTreeMap<TopicPartition, i64>,
     ) -> Result<BTreeMap<TopicPartition, i64>, Error> {
-        let mut found = self.cluster.retry(async || self.list_timestamps_once(of).await).await?;
-        found.retain(|_, timestamp| *timestamp >= 0);
-        Ok(found)
+        let mut timestamps =
+            self.cluster.retry(async || self.list_timestamps_once(offsets).await).await?;
+        timestamps.retain(|_, timestamp| *timestamp >= 0);
+        Ok(timestamps)
     }
 
     /// The partitions in which only transaction markers remain unread. Many consumers never commit past those.
     ///
     /// Best effort: it is empty if the brokers do not answer ListTimestamps, and long ranges are not examined.
-    pub async fn only_markers(
+    pub async fn partitions_with_only_markers(
         &self,
         unread: BTreeMap<TopicPartition, std::ops::Range<i64>>,
     ) -> BTreeSet<TopicPartition> {
         const MARKERS_MAX: i64 = 1000;
-        let short = unread
+        let short_ranges = unread
             .into_iter()
             .filter(|(_, it)| (1..=MARKERS_MAX).contains(&it.end.saturating_sub(it.start)));
-        let from: BTreeMap<_, _> = short.map(|(partition, it)| (partition, it.start)).collect();
-        if from.is_empty()
+        let start_offsets: BTreeMap<_, _> =
+            short_ranges.map(|(partition, it)| (partition, it.start)).collect();
+        if start_offsets.is_empty()
             || self.cluster.topic(super::transactions::STATE_TOPIC, false).await.is_err()
         {
             return BTreeSet::new();
         }
-        let mut found = self.list_timestamps_once(&from).await.unwrap_or_default();
-        found.retain(|_, timestamp| *timestamp == ONLY_MARKERS);
-        found.into_keys().collect()
+        let mut timestamps = self.list_timestamps_once(&start_offsets).await.unwrap_or_default();
+        timestamps.retain(|_, timestamp| *timestamp == ONLY_MARKERS);
+        timestamps.into_keys().collect()
     }
 
     async fn list_timestamps_once(
         &self,
-        of: &BTreeMap<TopicPartition, i64>,
+        offsets: &BTreeMap<TopicPartition, i64>,
     ) -> Result<BTreeMap<TopicPartition, i64>, Error> {
         let mut timestamps = BTreeMap::new();
-        for (leader, partitions) in self.by_leader(of.keys()).await? {
+        for (leader, partitions) in self.by_leader(offsets.keys()).await? {
             let mut topics: BTreeMap<&str, Vec<ListTimestampsPartition>> = BTreeMap::new();
             for partition in &partitions {
                 topics.entry(&partition.topic).or_default().push(ListTimestampsPartition {
                     index: partition.partition,
-                    offset: of[partition],
+                    offset: offsets[partition],
                     ..Default::default()
                 });
             }
@@ -209,12 +212,12 @@ impl Admin {
                 ..Default::default()
             });
             let body = ListTimestampsRequest { topics: topics.collect(), ..Default::default() };
-            let answer = self.cluster.ask_broker(leader, &body).await?;
-            for topic in &answer.topics {
-                for found in &topic.partitions {
-                    let partition = TopicPartition::new(&*topic.name, found.index);
-                    Error::check(found.error_code, || partition.to_string(), None)?;
-                    timestamps.insert(partition, found.timestamp);
+            let response = self.cluster.send_to_broker(leader, &body).await?;
+            for topic in &response.topics {
+                for result in &topic.partitions {
+                    let partition = TopicPartition::new(&*topic.name, result.index);
+                    Error::check(result.error_code, || partition.to_string(), None)?;
+                    timestamps.insert(partition, result.timestamp);
                 }
             }
         }
@@ -232,9 +235,9 @@ impl Admin {
         let mut by_leader: BTreeMap<i32, Vec<TopicPartition>> = BTreeMap::new();
         for partition in partitions {
             let topic = topics.get(&partition.topic);
-            let found = topic.and_then(|topic| topic.partitions.get(&partition.partition));
-            let Some(found) = found else { continue };
-            let leader = found.leader.ok_or_else(|| {
+            let metadata = topic.and_then(|topic| topic.partitions.get(&partition.partition));
+            let Some(metadata) = metadata else { continue };
+            let leader = metadata.leader.ok_or_else(|| {
                 Error::refused(partition.to_string(), ErrorCode::LeaderNotAvailable)
             })?;
             by_leader.entry(leader).or_default().push(partition.clone());
@@ -249,7 +252,7 @@ impl Admin {
     pub async fn fetch_offsets(
         &self,
         group: &str,
-    ) -> Result<BTreeMap<TopicPartition, Committed>, Error> {
+    ) -> Result<BTreeMap<TopicPartition, CommittedOffset>, Error> {
         let fetched = self.cluster.retry(async || self.fetch_offsets_once(group).await).await;
         match fetched {
             Err(Error::Refused { code: ErrorCode::GroupIdNotFound, .. }) => Ok(BTreeMap::new()),
@@ -260,12 +263,12 @@ impl Admin {
     async fn fetch_offsets_once(
         &self,
         group: &str,
-    ) -> Result<BTreeMap<TopicPartition, Committed>, Error> {
+    ) -> Result<BTreeMap<TopicPartition, CommittedOffset>, Error> {
         let coordinator = self.cluster.coordinator(group).await?;
         let connection = self.cluster.broker(coordinator).await?;
-        let version = connection.version::<OffsetFetchRequest>(OFFSETS_BY_NAME)?;
-        let about = || format!("group {group}");
-        let body = if version >= FETCH_GROUPS {
+        let version = connection.version::<OffsetFetchRequest>(TOPIC_NAME_MAX_VERSION)?;
+        let context = || format!("group {group}");
+        let body = if version >= MULTI_GROUP_MIN_VERSION {
             OffsetFetchRequest {
                 groups: vec![OffsetFetchRequestGroup {
                     group_id: group.into(),
@@ -278,32 +281,47 @@ impl Admin {
             OffsetFetchRequest { group_id: group.into(), topics: None, ..Default::default() }
         };
         let timeout = self.cluster.options().request_timeout;
-        let answer = connection.ask_at(&body, version, timeout).await?;
+        let response = connection.send_with_version(&body, version, timeout).await?;
         let mut offsets = BTreeMap::new();
-        let mut keep = |topic: &Str, index, code, offset, leader_epoch, note: Option<&Str>| {
-            let partition = TopicPartition::new(&**topic, index);
-            Error::check(code, || partition.to_string(), None)?;
-            if offset >= 0 {
-                let metadata = note.map(ToString::to_string).unwrap_or_default();
-                offsets.insert(partition, Committed { offset, leader_epoch, metadata });
-            }
-            Ok::<(), Error>(())
-        };
-        Error::check(answer.error_code, about, None)?;
-        for topic in &answer.topics {
+        let mut add_offset =
+            |topic: &Str, index, code, offset, leader_epoch, raw_metadata: Option<&Str>| {
+                let partition = TopicPartition::new(&**topic, index);
+                Error::check(code, || partition.to_string(), None)?;
+                if offset >= 0 {
+                    let metadata = raw_metadata.map(ToString::to_string).unwrap_or_default();
+                    offsets.insert(partition, CommittedOffset { offset, leader_epoch, metadata });
+                }
+                Ok::<(), Error>(())
+            };
+        Error::check(response.error_code, context, None)?;
+        for topic in &response.topics {
             for p in &topic.partitions {
                 let (offset, epoch) = (p.committed_offset, p.committed_leader_epoch);
-                let note = p.metadata.as_ref();
-                keep(&topic.name, p.partition_index, p.error_code, offset, epoch, note)?;
+                let raw_metadata = p.metadata.as_ref();
+                add_offset(
+                    &topic.name,
+                    p.partition_index,
+                    p.error_code,
+                    offset,
+                    epoch,
+                    raw_metadata,
+                )?;
             }
         }
-        for found in &answer.groups {
-            Error::check(found.error_code, about, None)?;
-            for topic in &found.topics {
+        for result in &response.groups {
+            Error::check(result.error_code, context, None)?;
+            for topic in &result.topics {
                 for p in &topic.partitions {
                     let (offset, epoch) = (p.committed_offset, p.committed_leader_epoch);
-                    let note = p.metadata.as_ref();
-                    keep(&topic.name, p.partition_index, p.error_code, offset, epoch, note)?;
+                    let raw_metadata = p.metadata.as_ref();
+                    add_offset(
+                        &topic.name,
+                        p.partition_index,
+                        p.error_code,
+                        offset,
+                        epoch,
+                        raw_metadata,
+                    )?;
                 }
             }
         }
@@ -318,7 +336,7 @@ impl Admin {
     pub async fn commit_offsets(
         &self,
         group: &str,
-        offsets: &BTreeMap<TopicPartition, Committed>,
+        offsets: &BTreeMap<TopicPartition, CommittedOffset>,
     ) -> Result<(), Error> {
         let body = OffsetCommitRequest {
             group_id: group.into(),
@@ -333,10 +351,10 @@ impl Admin {
     ///
     /// # Errors
     /// As [`Admin::commit_offsets`].
-    pub async fn commit_lasting_offsets(
+    pub async fn commit_non_expiring_offsets(
         &self,
         group: &str,
-        offsets: &BTreeMap<TopicPartition, Committed>,
+        offsets: &BTreeMap<TopicPartition, CommittedOffset>,
     ) -> Result<(), Error> {
         const CENTURY_MS: i64 = 100 * 365 * 24 * 60 * 60 * 1000;
         let body = OffsetCommitRequest {
@@ -358,14 +376,14 @@ impl Admin {
         let coordinator = self.cluster.coordinator(group).await?;
         let connection = self.cluster.broker(coordinator).await?;
         // Version 4 is the last with a retention time.
-        let newest = if body.retention_time_ms < 0 { OFFSETS_BY_NAME } else { 4 };
-        let version = connection.version::<OffsetCommitRequest>(newest)?;
+        let max_version = if body.retention_time_ms < 0 { TOPIC_NAME_MAX_VERSION } else { 4 };
+        let version = connection.version::<OffsetCommitRequest>(max_version)?;
         let timeout = self.cluster.options().request_timeout;
-        let answer = connection.ask_at(body, version, timeout).await?;
-        for topic in &answer.topics {
+        let response = connection.send_with_version(body, version, timeout).await?;
+        for topic in &response.topics {
             for p in &topic.partitions {
-                let about = || format!("group {group}, {}-{}", topic.name, p.partition_index);
-                Error::check(p.error_code, about, None)?;
+                let context = || format!("group {group}, {}-{}", topic.name, p.partition_index);
+                Error::check(p.error_code, context, None)?;
             }
         }
         Ok(())
@@ -378,10 +396,10 @@ impl Admin {
     pub async fn delete_offsets(
         &self,
         group: &str,
-        of: &BTreeSet<TopicPartition>,
+        to_delete: &BTreeSet<TopicPartition>,
     ) -> Result<(), Error> {
         let mut topics: BTreeMap<&str, Vec<OffsetDeleteRequestPartition>> = BTreeMap::new();
-        for partition in of {
+        for partition in to_delete {
             topics.entry(&partition.topic).or_default().push(OffsetDeleteRequestPartition {
                 partition_index: partition.partition,
                 ..Default::default()
@@ -400,13 +418,13 @@ impl Admin {
         let timeout = self.cluster.options().request_timeout;
         self.cluster
             .retry(async || {
-                let answer = self.cluster.ask_coordinator(group, &body, timeout).await?;
-                Error::check(answer.error_code, || format!("group {group}"), None)?;
-                for topic in &answer.topics {
+                let response = self.cluster.send_to_coordinator(group, &body, timeout).await?;
+                Error::check(response.error_code, || format!("group {group}"), None)?;
+                for topic in &response.topics {
                     for p in &topic.partitions {
-                        let about =
+                        let context =
                             || format!("group {group}, {}-{}", topic.name, p.partition_index);
-                        Error::check(p.error_code, about, None)?;
+                        Error::check(p.error_code, context, None)?;
                     }
                 }
                 Ok(())
@@ -417,7 +435,7 @@ impl Admin {
 
 /// The body of an OffsetCommit.
 pub(crate) fn commit_topics(
-    offsets: &BTreeMap<TopicPartition, Committed>,
+    offsets: &BTreeMap<TopicPartition, CommittedOffset>,
 ) -> Vec<OffsetCommitRequestTopic> {
     let mut topics: BTreeMap<&str, Vec<OffsetCommitRequestPartition>> = BTreeMap::new();
     for (partition, committed) in offsets {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{BrokerStanding, DrainMode, ReplicaMove};
+use super::{BrokerDetails, DrainMode, OngoingReassignment};
 use crate::{PartitionMetadata, TopicMetadata, TopicPartition};
 
 /// Fewer brokers take replicas than a partition shall have: so many.
@@ -17,66 +17,68 @@ pub struct TooFewBrokers(pub usize);
 ///
 /// # Errors
 /// When there are not enough brokers that take replicas.
-pub fn place(
+pub fn plan_replication_factor(
     name: &str,
     topic: &TopicMetadata,
-    moves: &BTreeMap<TopicPartition, ReplicaMove>,
-    brokers: &[BrokerStanding],
+    moves: &BTreeMap<TopicPartition, OngoingReassignment>,
+    brokers: &[BrokerDetails],
     count: usize,
 ) -> Result<BTreeMap<TopicPartition, Vec<i32>>, TooFewBrokers> {
-    let takes = |it: &&BrokerStanding| {
+    let is_eligible = |it: &&BrokerDetails| {
         !it.is_fenced && !it.is_stopping && !it.is_cordoned && it.drain != DrainMode::All
     };
-    let takers: Vec<&BrokerStanding> = brokers.iter().filter(takes).collect();
-    let mut held: BTreeMap<i32, i32> = brokers.iter().map(|it| (it.id, it.replicas)).collect();
-    let mut placed = BTreeMap::new();
+    let eligible: Vec<&BrokerDetails> = brokers.iter().filter(is_eligible).collect();
+    let mut replica_counts: BTreeMap<i32, i32> =
+        brokers.iter().map(|it| (it.id, it.replicas)).collect();
+    let mut reassignments = BTreeMap::new();
     for (index, partition) in &topic.partitions {
         let key = TopicPartition::new(name, *index);
-        let goes = |id: &i32| moves.get(&key).is_some_and(|it| it.removing.contains(id));
-        let to_be: Vec<i32> = partition.replicas.iter().filter(|id| !goes(id)).copied().collect();
-        let mut replicas = to_be.clone();
+        let is_removing = |id: &i32| moves.get(&key).is_some_and(|it| it.removing.contains(id));
+        let target: Vec<i32> =
+            partition.replicas.iter().filter(|id| !is_removing(id)).copied().collect();
+        let mut replicas = target.clone();
         while replicas.len() > count {
-            let at = superfluous(partition, &replicas, &held);
-            *held.entry(replicas.remove(at)).or_default() -= 1;
+            let position = replica_to_remove(partition, &replicas, &replica_counts);
+            *replica_counts.entry(replicas.remove(position)).or_default() -= 1;
         }
         while replicas.len() < count {
             let rack = |id: i32| brokers.iter().find(|it| it.id == id)?.rack.as_ref();
-            let cost = |it: &&&BrokerStanding| {
+            let cost = |it: &&&BrokerDetails| {
                 let in_rack = replicas.iter().filter(|id| rack(**id) == it.rack.as_ref()).count();
-                (in_rack, held.get(&it.id).copied(), it.id)
+                (in_rack, replica_counts.get(&it.id).copied(), it.id)
             };
-            let free = takers.iter().filter(|it| !replicas.contains(&it.id));
-            let taker = free.min_by_key(cost).ok_or(TooFewBrokers(takers.len()))?;
-            *held.entry(taker.id).or_default() += 1;
-            replicas.push(taker.id);
+            let candidates = eligible.iter().filter(|it| !replicas.contains(&it.id));
+            let chosen = candidates.min_by_key(cost).ok_or(TooFewBrokers(eligible.len()))?;
+            *replica_counts.entry(chosen.id).or_default() += 1;
+            replicas.push(chosen.id);
         }
-        if replicas != to_be {
-            placed.insert(key, replicas);
+        if replicas != target {
+            reassignments.insert(key, replicas);
         }
     }
-    Ok(placed)
+    Ok(reassignments)
 }
 
 /// Which replica goes first: one out of sync, else that of the fullest broker; rather not the leader's.
-fn superfluous(
+fn replica_to_remove(
     partition: &PartitionMetadata,
     replicas: &[i32],
-    held: &BTreeMap<i32, i32>,
+    replica_counts: &BTreeMap<i32, i32>,
 ) -> usize {
-    let worth = |(_, id): &(usize, &i32)| {
+    let keep_priority = |(_, id): &(usize, &i32)| {
         let is_leader = partition.leader == Some(**id);
-        (is_leader, partition.isr.contains(id), -held.get(*id).copied().unwrap_or(0))
+        (is_leader, partition.isr.contains(id), -replica_counts.get(*id).copied().unwrap_or(0))
     };
-    let first = replicas.iter().enumerate().min_by_key(worth);
-    first.map_or(0, |(at, _)| at)
+    let first = replicas.iter().enumerate().min_by_key(keep_priority);
+    first.map_or(0, |(position, _)| position)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn broker(id: i32, rack: &str, replicas: i32) -> BrokerStanding {
-        BrokerStanding {
+    fn broker(id: i32, rack: &str, replicas: i32) -> BrokerDetails {
+        BrokerDetails {
             id,
             epoch: 1,
             address: String::new(),
@@ -86,7 +88,7 @@ mod tests {
             is_cordoned: false,
             is_voter: true,
             is_controller: false,
-            drain: DrainMode::Nothing,
+            drain: DrainMode::None,
             is_drained: false,
             obstacles: Vec::new(),
             leaders: 0,
@@ -94,25 +96,25 @@ mod tests {
             in_sync: replicas,
             preferred: 0,
             preferred_led: 0,
-            behind: None,
+            lagging: None,
             storage_limit: None,
         }
     }
 
     fn check(
-        brokers: &[BrokerStanding],
+        brokers: &[BrokerDetails],
         partitions: &[(&[i32], &[i32])],
-        to: usize,
+        count: usize,
         expected: &str,
     ) {
-        check_amid(&BTreeMap::new(), brokers, partitions, to, expected);
+        check_with_moves(&BTreeMap::new(), brokers, partitions, count, expected);
     }
 
-    fn check_amid(
-        moves: &BTreeMap<TopicPartition, ReplicaMove>,
-        brokers: &[BrokerStanding],
+    fn check_with_moves(
+        moves: &BTreeMap<TopicPartition, OngoingReassignment>,
+        brokers: &[BrokerDetails],
         partitions: &[(&[i32], &[i32])],
-        to: usize,
+        count: usize,
         expected: &str,
     ) {
         let partition = |(replicas, isr): &(&[i32], &[i32])| PartitionMetadata {
@@ -126,40 +128,45 @@ mod tests {
             is_internal: false,
             partitions: (0..).zip(partitions.iter().map(partition)).collect(),
         };
-        let said = match place("t", &topic, moves, brokers, to) {
+        let actual = match plan_replication_factor("t", &topic, moves, brokers, count) {
             Ok(moves) => moves
                 .iter()
-                .map(|(partition, to)| format!("{partition}:{to:?}"))
+                .map(|(partition, count)| format!("{partition}:{count:?}"))
                 .collect::<Vec<_>>()
                 .join(" "),
             Err(error) => error.to_string(),
         };
-        assert_eq!(said, expected);
+        assert_eq!(actual, expected);
     }
 
     #[test]
-    fn more_replicas_go_to_other_racks_and_to_who_has_few() {
+    fn new_replicas_prefer_other_racks_and_less_loaded_brokers() {
         let brokers = [broker(1, "a", 2), broker(2, "a", 0), broker(3, "b", 1), broker(4, "c", 0)];
         check(&brokers, &[(&[1], &[1])], 2, "t-0:[1, 4]");
         check(&brokers, &[(&[1], &[1]), (&[1], &[1])], 3, "t-0:[1, 4, 3] t-1:[1, 4, 3]");
-        let away = [broker(1, "a", 1), BrokerStanding { is_fenced: true, ..broker(2, "b", 0) }];
-        check(&away, &[(&[1], &[1])], 2, "only 1 brokers can accept replicas");
+        let with_fenced =
+            [broker(1, "a", 1), BrokerDetails { is_fenced: true, ..broker(2, "b", 0) }];
+        check(&with_fenced, &[(&[1], &[1])], 2, "only 1 brokers can accept replicas");
     }
 
     #[test]
-    fn a_move_that_is_under_way_is_looked_at_as_if_it_were_done() {
+    fn ongoing_reassignment_is_planned_from_its_target() {
         let brokers = [broker(1, "a", 1), broker(2, "b", 1), broker(3, "c", 1)];
         let replicas: &[i32] = &[1, 2, 3];
-        let goes = ReplicaMove { replicas: replicas.into(), adding: Vec::new(), removing: vec![3] };
-        let moves = BTreeMap::from([(TopicPartition::new("t", 0), goes)]);
+        let reassignment = OngoingReassignment {
+            replicas: replicas.into(),
+            adding: Vec::new(),
+            removing: vec![3],
+        };
+        let moves = BTreeMap::from([(TopicPartition::new("t", 0), reassignment)]);
         let partitions = [(replicas, replicas)];
-        check_amid(&moves, &brokers, &partitions, 2, "");
-        check_amid(&moves, &brokers, &partitions, 3, "t-0:[1, 2, 3]");
-        check_amid(&moves, &brokers, &partitions, 1, "t-0:[1]");
+        check_with_moves(&moves, &brokers, &partitions, 2, "");
+        check_with_moves(&moves, &brokers, &partitions, 3, "t-0:[1, 2, 3]");
+        check_with_moves(&moves, &brokers, &partitions, 1, "t-0:[1]");
     }
 
     #[test]
-    fn fewer_replicas_keep_the_leader_and_who_is_in_sync() {
+    fn shrinking_keeps_the_leader_and_in_sync_replicas() {
         let brokers = [broker(1, "a", 9), broker(2, "b", 1), broker(3, "c", 5)];
         check(&brokers, &[(&[1, 2, 3], &[1, 2, 3])], 2, "t-0:[1, 2]");
         check(&brokers, &[(&[1, 2, 3], &[2, 3])], 2, "t-0:[2, 3]");

@@ -15,11 +15,11 @@ use crate::error::Error;
 
 /// The partition that stands for the quorum's log.
 const METADATA_TOPIC: &str = "__cluster_metadata";
-const ABOUT: &str = "the quorum";
+const ERROR_CONTEXT: &str = "the quorum";
 
 /// Who knows what was decided, with the ids of their data directories.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct QuorumFacts {
+pub struct QuorumDescription {
     /// Who leads them: the active controller, if one is known.
     pub leader: Option<i32>,
     /// Who votes.
@@ -33,7 +33,7 @@ impl Admin {
     ///
     /// # Errors
     /// When nobody answers.
-    pub async fn describe_quorum(&self) -> Result<QuorumFacts, Error> {
+    pub async fn describe_quorum(&self) -> Result<QuorumDescription, Error> {
         self.cluster.retry(async || self.describe_quorum_once().await).await
     }
 
@@ -57,15 +57,15 @@ impl Admin {
             listeners: vec![Listener { name, host: host.into(), port, ..Default::default() }],
             ..Default::default()
         };
-        let about = || format!("adding broker {id} as a voter");
+        let context = || format!("adding broker {id} as a voter");
         self.cluster
             .retry(async || {
                 // The answer to the last try may have been lost.
                 if self.describe_quorum_once().await?.voters.get(&id) == Some(&directory) {
                     return Ok(());
                 }
-                let answer = self.cluster.ask_any(&body).await?;
-                Error::check(answer.error_code, about, answer.error_message.as_ref())
+                let response = self.cluster.send_to_any(&body).await?;
+                Error::check(response.error_code, context, response.error_message.as_ref())
             })
             .await
     }
@@ -75,7 +75,7 @@ impl Admin {
     /// # Errors
     /// When it is the last one, or nobody answers.
     pub async fn remove_voter(&self, id: i32) -> Result<(), Error> {
-        let about = || format!("removing broker {id} as a voter");
+        let context = || format!("removing broker {id} as a voter");
         self.cluster
             .retry(async || {
                 let voters = self.describe_quorum_once().await?.voters;
@@ -86,35 +86,36 @@ impl Admin {
                     voter_directory_id: *directory,
                     ..Default::default()
                 };
-                let answer = self.cluster.ask_any(&body).await?;
-                Error::check(answer.error_code, about, answer.error_message.as_ref())
+                let response = self.cluster.send_to_any(&body).await?;
+                Error::check(response.error_code, context, response.error_message.as_ref())
             })
             .await
     }
 
-    pub(super) async fn describe_quorum_once(&self) -> Result<QuorumFacts, Error> {
-        let answer = self.ask_quorum().await?;
-        let mut facts = QuorumFacts::default();
-        let disk = |one: &ReplicaState| (one.replica_id, one.replica_directory_id);
-        for partition in answer.topics.iter().flat_map(|topic| &topic.partitions) {
-            facts.leader = Some(partition.leader_id).filter(|id| *id >= 0);
-            facts.voters.extend(partition.current_voters.iter().map(disk));
-            facts.observers.extend(partition.observers.iter().map(disk));
+    pub(super) async fn describe_quorum_once(&self) -> Result<QuorumDescription, Error> {
+        let response = self.send_describe_quorum().await?;
+        let mut description = QuorumDescription::default();
+        let id_and_directory =
+            |replica: &ReplicaState| (replica.replica_id, replica.replica_directory_id);
+        for partition in response.topics.iter().flat_map(|topic| &topic.partitions) {
+            description.leader = Some(partition.leader_id).filter(|id| *id >= 0);
+            description.voters.extend(partition.current_voters.iter().map(id_and_directory));
+            description.observers.extend(partition.observers.iter().map(id_and_directory));
         }
-        Ok(facts)
+        Ok(description)
     }
 
     /// What the quorum's leader says of its log, and of who has how much of it.
-    pub(super) async fn ask_quorum(&self) -> Result<DescribeQuorumResponse, Error> {
+    pub(super) async fn send_describe_quorum(&self) -> Result<DescribeQuorumResponse, Error> {
         let topic = TopicData {
             topic_name: Str::from_static(METADATA_TOPIC),
             partitions: vec![PartitionData::default()],
             ..Default::default()
         };
         let body = DescribeQuorumRequest { topics: vec![topic], ..Default::default() };
-        let answer = self.cluster.ask_any(&body).await?;
-        let about = || ABOUT.to_owned();
-        Error::check(answer.error_code, about, answer.error_message.as_ref())?;
-        Ok(answer)
+        let response = self.cluster.send_to_any(&body).await?;
+        let context = || ERROR_CONTEXT.to_owned();
+        Error::check(response.error_code, context, response.error_message.as_ref())?;
+        Ok(response)
     }
 }

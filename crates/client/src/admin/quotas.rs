@@ -26,7 +26,8 @@ impl Admin {
         });
         let request =
             DescribeClientQuotasRequest { components: components.collect(), ..Default::default() };
-        let response = self.cluster.retry(async || self.cluster.ask_any(&request).await).await?;
+        let response =
+            self.cluster.retry(async || self.cluster.send_to_any(&request).await).await?;
         Error::check(
             response.error_code,
             || "cannot list quotas".to_owned(),
@@ -66,7 +67,7 @@ impl Admin {
         let request = AlterClientQuotasRequest { entries: vec![entry], ..Default::default() };
         self.cluster
             .retry(async || {
-                let entries = self.cluster.ask_any(&request).await?.entries;
+                let entries = self.cluster.send_to_any(&request).await?.entries;
                 entries.iter().try_for_each(|it| {
                     Error::check(
                         it.error_code,

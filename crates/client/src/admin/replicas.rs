@@ -13,17 +13,17 @@ use crate::TopicPartition;
 use crate::error::Error;
 
 /// Partitions, each with what became of it.
-pub type PerPartition = BTreeMap<TopicPartition, Result<(), Error>>;
+pub type PartitionResults = BTreeMap<TopicPartition, Result<(), Error>>;
 
 /// Klamm's own election type: computes an unclean election without running it. Other brokers reject it.
 pub const PREVIEW_UNCLEAN_ELECTION: i8 = 101;
 
 /// The result of each partition's election, with the broker's description of what is lost, if it gave one.
-pub type Elections = BTreeMap<TopicPartition, Result<Option<String>, Error>>;
+pub type ElectionResults = BTreeMap<TopicPartition, Result<Option<String>, Error>>;
 
 /// A move of replicas that is under way.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ReplicaMove {
+pub struct OngoingReassignment {
     /// Who holds the partition until the move is done.
     pub replicas: Vec<i32>,
     /// Those of them that come.
@@ -42,7 +42,7 @@ impl Admin {
         &self,
         unclean: bool,
         partitions: Option<&[TopicPartition]>,
-    ) -> Result<Elections, Error> {
+    ) -> Result<ElectionResults, Error> {
         self.elect(i8::from(unclean), partitions).await
     }
 
@@ -53,7 +53,7 @@ impl Admin {
     pub async fn preview_unclean_election(
         &self,
         partitions: Option<&[TopicPartition]>,
-    ) -> Result<Elections, Error> {
+    ) -> Result<ElectionResults, Error> {
         self.elect(PREVIEW_UNCLEAN_ELECTION, partitions).await
     }
 
@@ -61,8 +61,8 @@ impl Admin {
         &self,
         election_type: i8,
         partitions: Option<&[TopicPartition]>,
-    ) -> Result<Elections, Error> {
-        let named = partitions.map(|partitions| {
+    ) -> Result<ElectionResults, Error> {
+        let topic_partitions = partitions.map(|partitions| {
             let topics = by_topic(partitions.iter().map(|it| (it, it.partition)));
             let topics = topics.into_iter().map(|(topic, partitions)| TopicPartitions {
                 topic: topic.into(),
@@ -73,22 +73,22 @@ impl Admin {
         });
         let body = ElectLeadersRequest {
             election_type,
-            topic_partitions: named,
+            topic_partitions,
             timeout_ms: self.timeout_ms(),
             ..Default::default()
         };
         self.cluster
             .retry(async || {
-                let answer = self.cluster.ask_any(&body).await?;
-                Error::check(answer.error_code, || "leader election".to_owned(), None)?;
-                let mut results = Elections::new();
-                for topic in &answer.replica_election_results {
-                    for one in &topic.partition_result {
-                        let partition = TopicPartition::new(&*topic.topic, one.partition_id);
-                        let about = || partition.to_string();
+                let response = self.cluster.send_to_any(&body).await?;
+                Error::check(response.error_code, || "leader election".to_owned(), None)?;
+                let mut results = ElectionResults::new();
+                for topic in &response.replica_election_results {
+                    for entry in &topic.partition_result {
+                        let partition = TopicPartition::new(&*topic.topic, entry.partition_id);
+                        let context = || partition.to_string();
                         let result =
-                            Error::check(one.error_code, about, one.error_message.as_ref());
-                        let outcome = one.error_message.as_ref().map(ToString::to_string);
+                            Error::check(entry.error_code, context, entry.error_message.as_ref());
+                        let outcome = entry.error_message.as_ref().map(ToString::to_string);
                         results.insert(partition, result.map(|()| outcome));
                     }
                 }
@@ -102,16 +102,16 @@ impl Admin {
     ///
     /// # Errors
     /// When nobody answers.
-    pub async fn move_replicas(
+    pub async fn alter_reassignments(
         &self,
-        to: &BTreeMap<TopicPartition, Option<Vec<i32>>>,
-    ) -> Result<PerPartition, Error> {
-        let topics = by_topic(to.iter().map(|(partition, replicas)| {
+        targets: &BTreeMap<TopicPartition, Option<Vec<i32>>>,
+    ) -> Result<PartitionResults, Error> {
+        let topics = by_topic(targets.iter().map(|(partition, replicas)| {
             let index = partition.partition;
             let replicas = replicas.clone();
-            let one =
+            let entry =
                 ReassignablePartition { partition_index: index, replicas, ..Default::default() };
-            (partition, one)
+            (partition, entry)
         }));
         let topics = topics.into_iter().map(|(name, partitions)| ReassignableTopic {
             name: name.into(),
@@ -125,16 +125,16 @@ impl Admin {
         };
         self.cluster
             .retry(async || {
-                let answer = self.cluster.ask_any(&body).await?;
-                let about = || "reassignment".to_owned();
-                Error::check(answer.error_code, about, answer.error_message.as_ref())?;
-                let mut results = PerPartition::new();
-                for topic in &answer.responses {
-                    for one in &topic.partitions {
-                        let partition = TopicPartition::new(&*topic.name, one.partition_index);
-                        let about = || partition.to_string();
+                let response = self.cluster.send_to_any(&body).await?;
+                let context = || "reassignment".to_owned();
+                Error::check(response.error_code, context, response.error_message.as_ref())?;
+                let mut results = PartitionResults::new();
+                for topic in &response.responses {
+                    for entry in &topic.partitions {
+                        let partition = TopicPartition::new(&*topic.name, entry.partition_index);
+                        let context = || partition.to_string();
                         let result =
-                            Error::check(one.error_code, about, one.error_message.as_ref());
+                            Error::check(entry.error_code, context, entry.error_message.as_ref());
                         results.insert(partition, result);
                     }
                 }
@@ -147,7 +147,9 @@ impl Admin {
     ///
     /// # Errors
     /// When nobody answers.
-    pub async fn list_moves(&self) -> Result<BTreeMap<TopicPartition, ReplicaMove>, Error> {
+    pub async fn list_reassignments(
+        &self,
+    ) -> Result<BTreeMap<TopicPartition, OngoingReassignment>, Error> {
         let body = ListPartitionReassignmentsRequest {
             topics: None,
             timeout_ms: self.timeout_ms(),
@@ -155,21 +157,21 @@ impl Admin {
         };
         self.cluster
             .retry(async || {
-                let answer = self.cluster.ask_any(&body).await?;
-                let about = || "reassignment".to_owned();
-                Error::check(answer.error_code, about, answer.error_message.as_ref())?;
-                let moves = answer.topics.iter().flat_map(|topic| {
-                    topic.partitions.iter().map(|one| {
-                        let partition = TopicPartition::new(&*topic.name, one.partition_index);
-                        let one = ReplicaMove {
-                            replicas: one.replicas.clone(),
-                            adding: one.adding_replicas.clone(),
-                            removing: one.removing_replicas.clone(),
+                let response = self.cluster.send_to_any(&body).await?;
+                let context = || "reassignment".to_owned();
+                Error::check(response.error_code, context, response.error_message.as_ref())?;
+                let reassignments = response.topics.iter().flat_map(|topic| {
+                    topic.partitions.iter().map(|entry| {
+                        let partition = TopicPartition::new(&*topic.name, entry.partition_index);
+                        let entry = OngoingReassignment {
+                            replicas: entry.replicas.clone(),
+                            adding: entry.adding_replicas.clone(),
+                            removing: entry.removing_replicas.clone(),
                         };
-                        (partition, one)
+                        (partition, entry)
                     })
                 });
-                Ok(moves.collect())
+                Ok(reassignments.collect())
             })
             .await
     }
@@ -180,8 +182,8 @@ fn by_topic<'a, T>(
     partitions: impl Iterator<Item = (&'a TopicPartition, T)>,
 ) -> BTreeMap<&'a str, Vec<T>> {
     let mut topics: BTreeMap<&str, Vec<T>> = BTreeMap::new();
-    for (partition, one) in partitions {
-        topics.entry(&partition.topic).or_default().push(one);
+    for (partition, entry) in partitions {
+        topics.entry(&partition.topic).or_default().push(entry);
     }
     topics
 }

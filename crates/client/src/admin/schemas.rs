@@ -56,7 +56,7 @@ impl Admin {
             body: body.to_string().into(),
             ..Default::default()
         };
-        let send = async || self.cluster.ask_any(&request).await;
+        let send = async || self.cluster.send_to_any(&request).await;
         // A repeated deletion could remove another version.
         let response =
             if method == "DELETE" { send().await? } else { self.cluster.retry(send).await? };

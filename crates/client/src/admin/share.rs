@@ -41,14 +41,14 @@ impl Admin {
     ) -> Result<Option<GroupDescription>, Error> {
         let request =
             ShareGroupDescribeRequest { group_ids: vec![group.into()], ..Default::default() };
-        let response = self.ask_group(group, &request, |it| {
+        let response = self.call_coordinator(group, &request, |it| {
             it.groups.first().map(|it| (it.error_code, &it.error_message))
         });
-        let (coordinator, found) = match response.await {
+        let (coordinator, described) = match response.await {
             Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => return Ok(None),
             response => response.map(|(coordinator, mut it)| (coordinator, it.groups.remove(0)))?,
         };
-        let members = found.members.iter().map(|member| {
+        let members = described.members.iter().map(|member| {
             let topics = member.assignment.topic_partitions.iter();
             let partitions = topics.flat_map(|topic| {
                 topic.partitions.iter().map(|index| TopicPartition::new(&*topic.topic_name, *index))
@@ -63,9 +63,9 @@ impl Admin {
         });
         Ok(Some(GroupDescription {
             kind: super::GroupKind::Share,
-            state: found.group_state.to_string(),
+            state: described.group_state.to_string(),
             protocol_type: "share".to_owned(),
-            protocol: found.assignor_name.to_string(),
+            protocol: described.assignor_name.to_string(),
             coordinator,
             members: members.collect(),
         }))
@@ -76,13 +76,14 @@ impl Admin {
         &self,
         group: &str,
     ) -> Result<BTreeMap<TopicPartition, ShareOffset>, Error> {
-        let all = DescribeShareGroupOffsetsRequestGroup {
+        let all_topics = DescribeShareGroupOffsetsRequestGroup {
             group_id: group.into(),
             topics: None,
             ..Default::default()
         };
-        let request = DescribeShareGroupOffsetsRequest { groups: vec![all], ..Default::default() };
-        let response = self.ask_group(group, &request, |it| {
+        let request =
+            DescribeShareGroupOffsetsRequest { groups: vec![all_topics], ..Default::default() };
+        let response = self.call_coordinator(group, &request, |it| {
             it.groups.first().map(|it| (it.error_code, &it.error_message))
         });
         let mut offsets = BTreeMap::new();
@@ -114,7 +115,7 @@ impl Admin {
         };
         let request =
             DescribeShareGroupOffsetsRequest { groups: vec![no_topics], ..Default::default() };
-        let response = self.ask_group(group, &request, |it| {
+        let response = self.call_coordinator(group, &request, |it| {
             it.groups.first().map(|it| (it.error_code, &it.error_message))
         });
         Ok(pending_dead_letters(&response.await?.1.groups[0].unknown))
@@ -124,10 +125,10 @@ impl Admin {
     pub async fn alter_share_offsets(
         &self,
         group: &str,
-        to: &BTreeMap<TopicPartition, i64>,
+        offsets: &BTreeMap<TopicPartition, i64>,
     ) -> Result<(), Error> {
         let mut topics: BTreeMap<&str, Vec<_>> = BTreeMap::new();
-        for (partition, offset) in to {
+        for (partition, offset) in offsets {
             topics.entry(&partition.topic).or_default().push(
                 AlterShareGroupOffsetsRequestPartition {
                     partition_index: partition.partition,
@@ -148,18 +149,18 @@ impl Admin {
             ..Default::default()
         };
         let response =
-            self.ask_group(group, &request, |it| Some((it.error_code, &it.error_message)));
+            self.call_coordinator(group, &request, |it| Some((it.error_code, &it.error_message)));
         for topic in response.await?.1.responses {
             for it in topic.partitions {
-                let about = || format!("{}-{}", topic.topic_name, it.partition_index);
-                Error::check(it.error_code, about, it.error_message.as_ref())?;
+                let context = || format!("{}-{}", topic.topic_name, it.partition_index);
+                Error::check(it.error_code, context, it.error_message.as_ref())?;
             }
         }
         Ok(())
     }
 
     /// Retries a request until the group-level error is gone. Returns the coordinator and its response.
-    pub(super) async fn ask_group<R: Request>(
+    pub(super) async fn call_coordinator<R: Request>(
         &self,
         group: &str,
         request: &R,
@@ -167,7 +168,7 @@ impl Admin {
     ) -> Result<(i32, R::Response), Error> {
         let attempt = async || {
             let coordinator = self.cluster.coordinator(group).await?;
-            let response = self.cluster.ask_broker(coordinator, request).await?;
+            let response = self.cluster.send_to_broker(coordinator, request).await?;
             let (code, message) =
                 error_of(&response).unwrap_or((ErrorCode::UnknownServerError.number(), &None));
             Error::check(code, || format!("group {group}"), message.as_ref())?;

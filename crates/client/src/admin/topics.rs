@@ -17,7 +17,7 @@ use crate::error::Error;
 use crate::metadata::ClusterMetadata;
 
 /// The first version of DeleteTopics that names topics by their id.
-const DELETE_BY_ID: i16 = 6;
+const TOPIC_ID_MIN_VERSION: i16 = 6;
 
 /// Which topics are not as they were.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -63,14 +63,14 @@ impl Admin {
     pub async fn changed_topics(&self, since: i64) -> Result<ChangedTopics, Error> {
         const TOPIC: i8 = 2;
         let body = WatchMetadataRequest { version: since, max_wait_ms: 0, ..Default::default() };
-        let answer = self.cluster.ask_any(&body).await?;
-        Error::check(answer.error_code, || "the metadata".to_owned(), None)?;
+        let response = self.cluster.send_to_any(&body).await?;
+        Error::check(response.error_code, || "the metadata".to_owned(), None)?;
         let (deleted, others): (Vec<_>, Vec<_>) =
-            answer.changed.iter().partition(|it| it.r#type == TOPIC && it.name.is_empty());
+            response.changed.iter().partition(|it| it.r#type == TOPIC && it.name.is_empty());
         let names = others.iter().map(|it| (it.r#type == TOPIC).then(|| it.name.to_string()));
         Ok(ChangedTopics {
-            version: answer.version,
-            names: if answer.is_whole { None } else { names.collect() },
+            version: response.version,
+            names: if response.is_whole { None } else { names.collect() },
             deleted: deleted.iter().map(|it| it.topic_id.to_string()).collect(),
         })
     }
@@ -89,19 +89,19 @@ impl Admin {
     /// When the brokers refuse, among others with [`ErrorCode::TopicAlreadyExists`].
     pub async fn create_topic(
         &self,
-        new: &NewTopic,
+        topic: &NewTopic,
         validate_only: bool,
     ) -> Result<CreatedTopic, Error> {
-        let configs = new.configs.iter().map(|(name, value)| CreatableTopicConfig {
+        let configs = topic.configs.iter().map(|(name, value)| CreatableTopicConfig {
             name: name.into(),
             value: Some(value.into()),
             ..Default::default()
         });
         let body = CreateTopicsRequest {
             topics: vec![CreatableTopic {
-                name: Str::from(&new.name),
-                num_partitions: new.partitions.unwrap_or(-1),
-                replication_factor: new.replicas.unwrap_or(-1),
+                name: Str::from(&topic.name),
+                num_partitions: topic.partitions.unwrap_or(-1),
+                replication_factor: topic.replicas.unwrap_or(-1),
                 configs: configs.collect(),
                 ..Default::default()
             }],
@@ -109,15 +109,15 @@ impl Admin {
             validate_only,
             ..Default::default()
         };
-        self.retry_refused(async || {
-            let answer = self.cluster.ask_any(&body).await?;
-            let about = || format!("topic {}", new.name);
-            let found = answer.topics.first().ok_or_else(|| no_answer(&about()))?;
-            Error::check(found.error_code, about, found.error_message.as_ref())?;
+        self.retry_non_idempotent(async || {
+            let response = self.cluster.send_to_any(&body).await?;
+            let context = || format!("topic {}", topic.name);
+            let result = response.topics.first().ok_or_else(|| missing_result(&context()))?;
+            Error::check(result.error_code, context, result.error_message.as_ref())?;
             Ok(CreatedTopic {
-                id: found.topic_id,
-                partitions: found.num_partitions,
-                replicas: found.replication_factor,
+                id: result.topic_id,
+                partitions: result.num_partitions,
+                replicas: result.replication_factor,
             })
         })
         .await
@@ -156,25 +156,25 @@ impl Admin {
     async fn delete(
         &self,
         body: &DeleteTopicsRequest,
-        before_ids: &DeleteTopicsRequest,
-        about: &str,
+        legacy_body: &DeleteTopicsRequest,
+        context: &str,
     ) -> Result<(), Error> {
         let deleted = self
-            .retry_refused(async || {
-                let connection = self.cluster.any().await?;
+            .retry_non_idempotent(async || {
+                let connection = self.cluster.any_connection().await?;
                 let version = connection.version::<DeleteTopicsRequest>(i16::MAX)?;
-                let body = if version >= DELETE_BY_ID { body } else { before_ids };
+                let body = if version >= TOPIC_ID_MIN_VERSION { body } else { legacy_body };
                 let timeout = self.cluster.options().request_timeout;
-                let answer = connection.ask_at(body, version, timeout).await?;
-                let found = answer.responses.first().ok_or_else(|| no_answer(about))?;
+                let response = connection.send_with_version(body, version, timeout).await?;
+                let result = response.responses.first().ok_or_else(|| missing_result(context))?;
                 let unknown = [ErrorCode::UnknownTopicOrPartition, ErrorCode::UnknownTopicId];
-                let refused = Error::check(
-                    found.error_code,
-                    || about.to_owned(),
-                    found.error_message.as_ref(),
+                let checked = Error::check(
+                    result.error_code,
+                    || context.to_owned(),
+                    result.error_message.as_ref(),
                 );
                 // Retriable for whoever reads it; nothing that can be waited for when deleting.
-                match refused {
+                match checked {
                     Err(error) if error.code().is_some_and(|code| unknown.contains(&code)) => {
                         Ok(Err(error))
                     }
@@ -182,7 +182,7 @@ impl Admin {
                 }
             })
             .await?;
-        self.cluster.forget();
+        self.cluster.invalidate_cache();
         deleted
     }
 
@@ -205,12 +205,13 @@ impl Admin {
             ..Default::default()
         };
         let created = self
-            .retry_refused(async || {
-                let answer = self.cluster.ask_any(&body).await?;
-                let about = || format!("topic {name}");
-                let found = answer.results.first().ok_or_else(|| no_answer(&about()))?;
-                let refused = Error::check(found.error_code, about, found.error_message.as_ref());
-                match refused {
+            .retry_non_idempotent(async || {
+                let response = self.cluster.send_to_any(&body).await?;
+                let context = || format!("topic {name}");
+                let result = response.results.first().ok_or_else(|| missing_result(&context()))?;
+                let checked =
+                    Error::check(result.error_code, context, result.error_message.as_ref());
+                match checked {
                     Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {
                         Ok(Err(error))
                     }
@@ -218,7 +219,7 @@ impl Admin {
                 }
             })
             .await?;
-        self.cluster.forget();
+        self.cluster.invalidate_cache();
         created
     }
 
@@ -229,22 +230,22 @@ impl Admin {
     /// When a leader refuses.
     pub async fn delete_records(
         &self,
-        before: &BTreeMap<TopicPartition, i64>,
+        offsets: &BTreeMap<TopicPartition, i64>,
     ) -> Result<BTreeMap<TopicPartition, i64>, Error> {
-        self.cluster.retry(async || self.delete_records_once(before).await).await
+        self.cluster.retry(async || self.delete_records_once(offsets).await).await
     }
 
     async fn delete_records_once(
         &self,
-        before: &BTreeMap<TopicPartition, i64>,
+        offsets: &BTreeMap<TopicPartition, i64>,
     ) -> Result<BTreeMap<TopicPartition, i64>, Error> {
-        let mut starts = BTreeMap::new();
-        for (leader, partitions) in self.by_leader(before.keys()).await? {
+        let mut start_offsets = BTreeMap::new();
+        for (leader, partitions) in self.by_leader(offsets.keys()).await? {
             let mut topics: BTreeMap<&str, Vec<DeleteRecordsPartition>> = BTreeMap::new();
             for partition in &partitions {
                 topics.entry(&partition.topic).or_default().push(DeleteRecordsPartition {
                     partition_index: partition.partition,
-                    offset: before[partition],
+                    offset: offsets[partition],
                     ..Default::default()
                 });
             }
@@ -258,23 +259,23 @@ impl Admin {
                 timeout_ms: self.timeout_ms(),
                 ..Default::default()
             };
-            let answer = self.cluster.ask_broker(leader, &body).await?;
-            for topic in &answer.topics {
-                for found in &topic.partitions {
-                    let partition = TopicPartition::new(&*topic.name, found.partition_index);
-                    Error::check(found.error_code, || partition.to_string(), None)?;
-                    starts.insert(partition, found.low_watermark);
+            let response = self.cluster.send_to_broker(leader, &body).await?;
+            for topic in &response.topics {
+                for result in &topic.partitions {
+                    let partition = TopicPartition::new(&*topic.name, result.partition_index);
+                    Error::check(result.error_code, || partition.to_string(), None)?;
+                    start_offsets.insert(partition, result.low_watermark);
                 }
             }
         }
-        Ok(starts)
+        Ok(start_offsets)
     }
 }
 
 /// The answer does not speak of what was asked.
-pub(super) fn no_answer(about: &str) -> Error {
+pub(super) fn missing_result(context: &str) -> Error {
     Error::Refused {
-        about: about.to_owned(),
+        context: context.to_owned(),
         code: ErrorCode::UnknownServerError,
         message: Some("missing from the broker's response".to_owned()),
     }

@@ -77,9 +77,9 @@ impl Admin {
             if partitions.any(|partition| partition.leader.is_none()) {
                 return Err(Error::refused(STATE_TOPIC, ErrorCode::LeaderNotAvailable));
             }
-            let mut all = BTreeMap::new();
+            let mut listings = BTreeMap::new();
             for &coordinator in metadata.brokers.keys() {
-                let response = self.cluster.ask_broker(coordinator, &request).await?;
+                let response = self.cluster.send_to_broker(coordinator, &request).await?;
                 Error::check(response.error_code, || format!("broker {coordinator}"), None)?;
                 for it in response.transaction_states {
                     let listing = TransactionListing {
@@ -88,10 +88,10 @@ impl Admin {
                         producer_id: it.producer_id,
                         coordinator,
                     };
-                    all.insert(it.transactional_id, listing);
+                    listings.insert(it.transactional_id, listing);
                 }
             }
-            Ok(all.into_values().collect())
+            Ok(listings.into_values().collect())
         };
         self.cluster.retry(attempt).await
     }
@@ -105,8 +105,8 @@ impl Admin {
             transactional_ids: vec![id.into()],
             ..Default::default()
         };
-        let about = || format!("transactional id {id}");
-        let not_found = || Error::refused(about(), ErrorCode::TransactionalIdNotFound);
+        let context = || format!("transactional id {id}");
+        let not_found = || Error::refused(context(), ErrorCode::TransactionalIdNotFound);
         let attempt = async || {
             // Looking for the coordinator would create the topic.
             let topic = self.cluster.topic(STATE_TOPIC, false).await;
@@ -114,22 +114,23 @@ impl Admin {
                 return Err(not_found());
             }
             let coordinator = self.cluster.transaction_coordinator(id).await?;
-            let response = self.cluster.ask_broker(coordinator, &request).await?;
-            let found = response.transaction_states.first().ok_or_else(not_found)?;
-            Error::check(found.error_code, about, None)?;
-            let partitions = found.topics.iter().flat_map(|it| {
+            let response = self.cluster.send_to_broker(coordinator, &request).await?;
+            let described = response.transaction_states.first().ok_or_else(not_found)?;
+            Error::check(described.error_code, context, None)?;
+            let partitions = described.topics.iter().flat_map(|it| {
                 it.partitions.iter().map(|index| TopicPartition::new(&*it.topic, *index))
             });
             Ok(TransactionDescription {
                 listing: TransactionListing {
                     id: id.to_owned(),
-                    state: found.transaction_state.to_string(),
-                    producer_id: found.producer_id,
+                    state: described.transaction_state.to_string(),
+                    producer_id: described.producer_id,
                     coordinator,
                 },
-                producer_epoch: found.producer_epoch,
-                timeout_ms: found.transaction_timeout_ms,
-                started_ms: Some(found.transaction_start_time_ms).filter(|at| *at >= 0),
+                producer_epoch: described.producer_epoch,
+                timeout_ms: described.transaction_timeout_ms,
+                started_ms: Some(described.transaction_start_time_ms)
+                    .filter(|time_ms| *time_ms >= 0),
                 partitions: partitions.collect(),
             })
         };
@@ -153,10 +154,10 @@ impl Admin {
         let attempt = async || {
             let mut open = Vec::new();
             for leader in self.by_leader([partition]).await?.into_keys() {
-                let response = self.cluster.ask_broker(leader, &request).await?;
-                for found in response.topics.iter().flat_map(|topic| &topic.partitions) {
-                    Error::check(found.error_code, || partition.to_string(), None)?;
-                    open.extend(found.active_producers.iter().map(|it| OpenTransaction {
+                let response = self.cluster.send_to_broker(leader, &request).await?;
+                for described in response.topics.iter().flat_map(|topic| &topic.partitions) {
+                    Error::check(described.error_code, || partition.to_string(), None)?;
+                    open.extend(described.active_producers.iter().map(|it| OpenTransaction {
                         partition: partition.clone(),
                         producer_id: it.producer_id,
                         producer_epoch: i16::try_from(it.producer_epoch).unwrap_or(-1),
@@ -183,8 +184,8 @@ impl Admin {
         let Some(listing) = self.list_transactions(&[open.producer_id]).await?.pop() else {
             return Ok(None);
         };
-        let found = self.describe_transaction(&listing.id).await?;
-        Ok(found.partitions.contains(&open.partition).then_some(found))
+        let described = self.describe_transaction(&listing.id).await?;
+        Ok(described.partitions.contains(&open.partition).then_some(described))
     }
 
     /// Writes an abort marker to one partition. This breaks atomicity unless the transaction is hanging.
@@ -207,7 +208,7 @@ impl Admin {
         let request = WriteTxnMarkersRequest { markers: vec![marker], ..Default::default() };
         let attempt = async || {
             for leader in self.by_leader([partition]).await?.into_keys() {
-                let response = self.cluster.ask_broker(leader, &request).await?;
+                let response = self.cluster.send_to_broker(leader, &request).await?;
                 let topics = response.markers.iter().flat_map(|marker| &marker.topics);
                 for result in topics.flat_map(|topic| &topic.partitions) {
                     Error::check(result.error_code, || partition.to_string(), None)?;
@@ -215,6 +216,6 @@ impl Admin {
             }
             Ok(())
         };
-        self.retry_refused(attempt).await
+        self.retry_non_idempotent(attempt).await
     }
 }

@@ -3,11 +3,11 @@
 use std::fmt;
 
 use crate::error::ConfigError;
-use crate::setting::{Alias, Kind, Setting, Valid};
+use crate::setting::{Alias, Kind, Setting, Validator};
 use crate::table::settings;
 use crate::value::{BucketUrl, Listener, QuorumVoter, ReplicaSelector, Restore, list};
 
-use super::{defaults, group_coordinator, known};
+use super::{compat, defaults, group_coordinator};
 
 pub(super) const fn row(key: &'static str, kind: Kind, default: &'static str) -> Setting {
     Setting::new(key, kind, Some(default))
@@ -22,7 +22,7 @@ settings! {
     pub struct BrokerConfig {
         /// This broker's id, unique in its cluster.
         node_id: i32 = row("node.id", Kind::Int, "1")
-            .valid(Valid::AtLeast(0))
+            .valid(Validator::AtLeast(0))
             .aliases(&[Alias { key: "broker.id", scale: 1 }]);
         /// The cluster id: 22 characters of URL-safe base64. If unset, a new data directory gets a
         /// generated id and an existing one keeps its id.
@@ -31,17 +31,17 @@ settings! {
         /// means that a cluster with this `klamm.cluster.id` already exists, so they may only join
         /// it. Ignored by nodes that have data.
         formation: String = row("klamm.formation", Kind::String, "initial")
-            .valid(Valid::OneOf(&["initial", "join"]));
+            .valid(Validator::OneOf(&["initial", "join"]));
         /// The roles of this node: `broker` (holds partitions), `controller` (may vote in the
         /// metadata quorum), or both. A dedicated controller listens only on
         /// `controller.listener.names` and is not advertised to clients.
         process_roles: String = row("process.roles", Kind::List, "broker,controller")
-            .valid(Valid::ListOf(&["broker", "controller"]));
+            .valid(Validator::ListOf(&["broker", "controller"]));
         /// The initial voters of a new cluster, as a comma-separated list of `id@host:port`. Each
         /// address must be an internal listener. All voters must have the same list and the same
         /// `klamm.cluster.id`. If empty, the broker runs as a single-node cluster.
         controller_quorum_voters: Vec<QuorumVoter> =
-            row("controller.quorum.voters", Kind::List, "").valid(Valid::Voters);
+            row("controller.quorum.voters", Kind::List, "").valid(Validator::Voters);
         /// Kafka's way to find a dynamic quorum, as `host:port`. Klamm finds controllers through
         /// `controller.quorum.voters`. If that is empty, this setting may name only this node; otherwise the broker
         /// refuses to start, because it would form a separate cluster.
@@ -51,16 +51,16 @@ settings! {
         /// the last snapshot are kept in memory.
         metadata_log_max_record_bytes_between_snapshots: i64 =
             row("metadata.log.max.record.bytes.between.snapshots", Kind::Long, "4194304")
-                .valid(Valid::AtLeast(1));
+                .valid(Validator::AtLeast(1));
         /// The rack of this broker, used for rack-aware replica placement.
         broker_rack: Option<String> = unset("broker.rack", Kind::String);
         /// The addresses to listen on, as a comma-separated list of `PLAINTEXT://host:port`. An
         /// empty host binds all interfaces, and port 0 picks a free port.
         listeners: Vec<Listener> =
-            row("listeners", Kind::List, "PLAINTEXT://:9092").valid(Valid::Listeners);
+            row("listeners", Kind::List, "PLAINTEXT://:9092").valid(Validator::Listeners);
         /// The addresses advertised to clients, if they differ from `listeners`. An empty host means this machine's
         /// host name, and port 0 means the port that was bound.
-        advertised_listeners: Option<Vec<Listener>> = unset("advertised.listeners", Kind::List).valid(Valid::Listeners);
+        advertised_listeners: Option<Vec<Listener>> = unset("advertised.listeners", Kind::List).valid(Validator::Listeners);
         /// The listener for traffic between brokers. Klamm's internal and maintenance APIs are
         /// served only on this listener, on `controller.listener.names`, and on a listener named
         /// `forward`. Defaults to the listener named `PLAINTEXT`, or else the first advertised
@@ -69,7 +69,7 @@ settings! {
         /// Selects the inter-broker listener by its name if `inter.broker.listener.name` is unset.
         security_inter_broker_protocol: String =
             row("security.inter.broker.protocol", Kind::String, "PLAINTEXT")
-                .valid(Valid::OneOf(&crate::Protocol::NAMES));
+                .valid(Validator::OneOf(&crate::Protocol::NAMES));
         /// Additional internal listeners. In Kafka, these are the controller listeners.
         controller_listener_names: String = row("controller.listener.names", Kind::List, "");
         /// The security protocol of each listener, as `NAME:PROTOCOL`. The protocols are `PLAINTEXT`,
@@ -81,13 +81,13 @@ settings! {
         );
         /// The data directory. Only one directory is supported.
         log_dir: String = row("log.dirs", Kind::List, "klamm-data")
-            .valid(Valid::NonEmpty)
+            .valid(Validator::NonEmpty)
             .aliases(&[Alias { key: "log.dir", scale: 1 }]);
         /// The default number of partitions for new topics.
-        num_partitions: i32 = row("num.partitions", Kind::Int, "1").valid(Valid::AtLeast(1));
+        num_partitions: i32 = row("num.partitions", Kind::Int, "1").valid(Validator::AtLeast(1));
         /// The default replication factor for new topics.
         default_replication_factor: i16 =
-            row("default.replication.factor", Kind::Int, "1").valid(Valid::Between(1, 32_767));
+            row("default.replication.factor", Kind::Int, "1").valid(Validator::Between(1, 32_767));
         /// Whether a Metadata request for an unknown topic creates it.
         auto_create_topics_enable: bool =
             row("auto.create.topics.enable", Kind::Boolean, "true");
@@ -95,21 +95,21 @@ settings! {
         delete_topic_enable: bool = row("delete.topic.enable", Kind::Boolean, "true");
         /// The maximum number of partitions in the cluster.
         max_partitions: i32 =
-            row("klamm.max.partitions", Kind::Int, "200000").valid(Valid::AtLeast(1)).cluster_wide();
+            row("klamm.max.partitions", Kind::Int, "200000").valid(Validator::AtLeast(1)).cluster_wide();
 
         /// The maximum request size. A larger request closes the connection before it is buffered.
         /// Inter-broker requests may be larger.
         socket_request_max_bytes: i32 =
-            row("socket.request.max.bytes", Kind::Int, "104857600").valid(Valid::AtLeast(1));
+            row("socket.request.max.bytes", Kind::Int, "104857600").valid(Validator::AtLeast(1));
         /// The maximum number of connections to a broker. Other brokers are exempt if clients use
         /// separate listeners.
         max_connections: i32 = row("max.connections", Kind::Int, "2147483647")
-            .valid(Valid::AtLeast(0))
+            .valid(Validator::AtLeast(0))
             .cluster_wide();
         /// The maximum number of connections from one IP address. Other brokers are exempt if
         /// clients use separate listeners.
         max_connections_per_ip: i32 = row("max.connections.per.ip", Kind::Int, "2147483647")
-            .valid(Valid::AtLeast(0))
+            .valid(Validator::AtLeast(0))
             .cluster_wide();
         /// Replaces `max.connections.per.ip` for some addresses, as a list of `address:count`. Host
         /// names are not resolved.
@@ -117,23 +117,23 @@ settings! {
             row("max.connections.per.ip.overrides", Kind::String, "").cluster_wide();
         /// The maximum number of partitions in a DescribeTopicPartitions response.
         max_request_partition_size_limit: i32 =
-            row("max.request.partition.size.limit", Kind::Int, "2000").valid(Valid::AtLeast(1));
+            row("max.request.partition.size.limit", Kind::Int, "2000").valid(Validator::AtLeast(1));
         /// The maximum number of new connections per second. Other brokers are exempt if clients
         /// use separate listeners.
         max_connection_creation_rate: i32 =
             row("max.connection.creation.rate", Kind::Int, "2147483647")
-                .valid(Valid::AtLeast(0))
+                .valid(Validator::AtLeast(0))
                 .cluster_wide();
         /// Connections that are idle for this long are closed.
         connections_max_idle_ms: i64 = row("connections.max.idle.ms", Kind::Long, "600000");
         /// The maximum bytes of requests held in memory. At the limit, the broker stops reading
         /// from sockets. `-1` and `0` use a share of `klamm.memory.bytes`.
         queued_max_request_bytes: i64 =
-            row("queued.max.request.bytes", Kind::Long, "-1").valid(Valid::AtLeast(-1));
+            row("queued.max.request.bytes", Kind::Long, "-1").valid(Validator::AtLeast(-1));
         /// The maximum number of pending connections, capped by `net.core.somaxconn`. The default
         /// is high because all clients reconnect at once after a restart.
         socket_listen_backlog_size: i32 =
-            row("socket.listen.backlog.size", Kind::Int, "4096").valid(Valid::AtLeast(1));
+            row("socket.listen.backlog.size", Kind::Int, "4096").valid(Validator::AtLeast(1));
         /// The send buffer of accepted connections. With -1 the kernel adapts it to the link.
         socket_send_buffer_bytes: i32 = row("socket.send.buffer.bytes", Kind::Int, "-1");
         /// The receive buffer of accepted connections. With -1 the kernel adapts it to the link.
@@ -141,18 +141,18 @@ settings! {
 
         /// The maximum size of a Fetch response, regardless of what the client requests.
         fetch_max_bytes: i32 =
-            row("fetch.max.bytes", Kind::Int, "57671680").valid(Valid::AtLeast(1024));
+            row("fetch.max.bytes", Kind::Int, "57671680").valid(Validator::AtLeast(1024));
         /// The maximum number of incremental fetch sessions per broker.
         max_incremental_fetch_session_cache_slots: i32 =
             row("max.incremental.fetch.session.cache.slots", Kind::Int, "1000")
-                .valid(Valid::AtLeast(0));
+                .valid(Validator::AtLeast(0));
         /// How long the state of an idempotent producer is kept after its last batch.
         producer_id_expiration_ms: i32 = row("producer.id.expiration.ms", Kind::Int, "86400000")
-            .valid(Valid::AtLeast(1))
+            .valid(Validator::AtLeast(1))
             .cluster_wide();
         /// How often to check for segments that have exceeded retention.
         log_retention_check_interval_ms: i64 =
-            row("log.retention.check.interval.ms", Kind::Long, "300000").valid(Valid::AtLeast(1));
+            row("log.retention.check.interval.ms", Kind::Long, "300000").valid(Validator::AtLeast(1));
 
         /// The shortest session timeout that a member of a classic group may ask for.
         group_min_session_timeout_ms: i32 = row("group.min.session.timeout.ms", Kind::Int, "6000");
@@ -164,101 +164,101 @@ settings! {
             row("group.initial.rebalance.delay.ms", Kind::Int, "3000");
         /// How many members a classic group may have.
         group_max_size: i32 =
-            row("group.max.size", Kind::Int, "2147483647").valid(Valid::AtLeast(1));
+            row("group.max.size", Kind::Int, "2147483647").valid(Validator::AtLeast(1));
         /// The longest metadata text that may be stored with an offset.
         offset_metadata_max_bytes: i32 = row("offset.metadata.max.bytes", Kind::Int, "4096");
         /// The timeout for writing an offset commit.
         offsets_commit_timeout_ms: i32 =
-            row("offsets.commit.timeout.ms", Kind::Int, "5000").valid(Valid::AtLeast(1));
+            row("offsets.commit.timeout.ms", Kind::Int, "5000").valid(Validator::AtLeast(1));
         /// How long the offsets of a group without members are kept.
         offsets_retention_minutes: i32 =
-            row("offsets.retention.minutes", Kind::Int, "10080").valid(Valid::AtLeast(1));
+            row("offsets.retention.minutes", Kind::Int, "10080").valid(Validator::AtLeast(1));
         /// How often to check for expired offsets.
         offsets_retention_check_interval_ms: i64 =
             row("offsets.retention.check.interval.ms", Kind::Long, "600000")
-                .valid(Valid::AtLeast(1));
+                .valid(Validator::AtLeast(1));
         /// How many partitions `__consumer_offsets` gets. Later changes have no effect.
         offsets_topic_num_partitions: i32 =
-            row("offsets.topic.num.partitions", Kind::Int, "50").valid(Valid::AtLeast(1));
+            row("offsets.topic.num.partitions", Kind::Int, "50").valid(Validator::AtLeast(1));
         /// The replication factor of `__consumer_offsets`. While there are fewer brokers, each
         /// broker has one replica.
         offsets_topic_replication_factor: i16 =
-            row("offsets.topic.replication.factor", Kind::Short, "3").valid(Valid::AtLeast(1));
+            row("offsets.topic.replication.factor", Kind::Short, "3").valid(Validator::AtLeast(1));
         /// The segment size of `__consumer_offsets`.
         offsets_topic_segment_bytes: i32 =
             row("offsets.topic.segment.bytes", Kind::Int, "104857600")
-                .valid(Valid::AtLeast(1 << 20));
+                .valid(Validator::AtLeast(1 << 20));
 
         /// How many partitions `__transaction_state` gets. Later changes have no effect.
         transaction_topic_num_partitions: i32 =
             row("transaction.state.log.num.partitions", Kind::Int, "50")
-                .valid(Valid::AtLeast(1));
+                .valid(Validator::AtLeast(1));
         /// The replication factor of `__transaction_state`. While there are fewer brokers, each
         /// broker has one replica.
         transaction_topic_replication_factor: i16 =
             row("transaction.state.log.replication.factor", Kind::Short, "3")
-                .valid(Valid::AtLeast(1));
+                .valid(Validator::AtLeast(1));
         /// The segment size of `__transaction_state`.
         transaction_topic_segment_bytes: i32 =
             row("transaction.state.log.segment.bytes", Kind::Int, "104857600")
-                .valid(Valid::AtLeast(1 << 20));
+                .valid(Validator::AtLeast(1 << 20));
         /// The `min.insync.replicas` that `__transaction_state` is created with, if it gets more
         /// replicas than this. Otherwise the broker's `min.insync.replicas` applies.
         transaction_topic_min_isr: i32 =
-            row("transaction.state.log.min.isr", Kind::Int, "2").valid(Valid::AtLeast(1));
+            row("transaction.state.log.min.isr", Kind::Int, "2").valid(Validator::AtLeast(1));
         /// The longest `transaction.timeout.ms` that a producer may use.
         transaction_max_timeout_ms: i32 =
-            row("transaction.max.timeout.ms", Kind::Int, "900000").valid(Valid::AtLeast(1));
+            row("transaction.max.timeout.ms", Kind::Int, "900000").valid(Validator::AtLeast(1));
         /// How long an unused transactional id is kept.
         transactional_id_expiration_ms: i32 =
             row("transactional.id.expiration.ms", Kind::Int, "604800000")
-                .valid(Valid::AtLeast(1))
+                .valid(Validator::AtLeast(1))
                 .cluster_wide();
         /// How often expired transactional ids are removed.
         transaction_expiry_interval_ms: i32 =
             row("transaction.remove.expired.transaction.cleanup.interval.ms", Kind::Int, "3600000")
-                .valid(Valid::AtLeast(1))
+                .valid(Validator::AtLeast(1))
                 .cluster_wide();
 
         /// The interval of heartbeats to the controller. A value above 750 takes effect only if
         /// `broker.session.timeout.ms` is set as well.
         broker_heartbeat_interval_ms: i32 =
-            row("broker.heartbeat.interval.ms", Kind::Int, "250").valid(Valid::Between(10, 60_000));
+            row("broker.heartbeat.interval.ms", Kind::Int, "250").valid(Validator::Between(10, 60_000));
         /// A broker is fenced, and its partitions get new leaders, after this long without a
         /// heartbeat, or sooner if its address refuses connections. The active controller's value
         /// applies to all brokers.
         broker_session_timeout_ms: i32 = row("broker.session.timeout.ms", Kind::Int, "1500")
-            .valid(Valid::Between(100, 600_000));
+            .valid(Validator::Between(100, 600_000));
         /// A follower that has not caught up with its leader for this long is out of sync.
         replica_lag_time_max_ms: i64 =
-            row("replica.lag.time.max.ms", Kind::Long, "10000").valid(Valid::AtLeast(1)).cluster_wide();
+            row("replica.lag.time.max.ms", Kind::Long, "10000").valid(Validator::AtLeast(1)).cluster_wide();
         /// The maximum bytes per partition in a replica fetch.
         replica_fetch_max_bytes: i32 =
-            row("replica.fetch.max.bytes", Kind::Int, "1048576").valid(Valid::AtLeast(0));
+            row("replica.fetch.max.bytes", Kind::Int, "1048576").valid(Validator::AtLeast(0));
         /// The maximum bytes in a replica fetch response.
         replica_fetch_response_max_bytes: i32 =
-            row("replica.fetch.response.max.bytes", Kind::Int, "10485760").valid(Valid::AtLeast(0));
+            row("replica.fetch.response.max.bytes", Kind::Int, "10485760").valid(Validator::AtLeast(0));
         /// The maximum time a replica fetch waits on the leader for new records.
         replica_fetch_wait_max_ms: i32 =
-            row("replica.fetch.wait.max.ms", Kind::Int, "500").valid(Valid::Between(1, 10_000));
+            row("replica.fetch.wait.max.ms", Kind::Int, "500").valid(Validator::Between(1, 10_000));
 
         /// Selects the replica that a consumer with `client.rack` reads from. Unset or
         /// `org.apache.kafka.common.replica.LeaderSelector` selects the leader.
         /// `org.apache.kafka.common.replica.RackAwareReplicaSelector` selects an in-sync replica in
         /// the consumer's rack.
         replica_selector: ReplicaSelector = unset("replica.selector.class", Kind::String)
-            .valid(Valid::OneOf(&ReplicaSelector::CLASSES));
+            .valid(Validator::OneOf(&ReplicaSelector::CLASSES));
         /// The maximum total bytes per second that a broker sends to out-of-sync followers of the
         /// partitions in `leader.replication.throttled.replicas`. Unlimited if unset.
         leader_throttled_rate: Option<i64> =
             unset("leader.replication.throttled.rate", Kind::Long)
-                .valid(Valid::AtLeast(0))
+                .valid(Validator::AtLeast(0))
                 .cluster_wide();
         /// The maximum total bytes per second that a broker fetches for its out-of-sync replicas in
         /// `follower.replication.throttled.replicas`. Unlimited if unset.
         follower_throttled_rate: Option<i64> =
             unset("follower.replication.throttled.rate", Kind::Long)
-                .valid(Valid::AtLeast(0))
+                .valid(Validator::AtLeast(0))
                 .cluster_wide();
 
         /// Whether leadership returns automatically to preferred leaders once they are in sync.
@@ -267,12 +267,12 @@ settings! {
         /// How often the controller checks for leader imbalance.
         leader_imbalance_check_interval_seconds: i64 =
             row("leader.imbalance.check.interval.seconds", Kind::Long, "300")
-                .valid(Valid::AtLeast(1));
+                .valid(Validator::AtLeast(1));
         /// Leadership returns to a broker when other brokers lead more than this percentage of the
         /// partitions for which it is the preferred leader.
         leader_imbalance_per_broker_percentage: i32 =
             row("leader.imbalance.per.broker.percentage", Kind::Int, "10")
-                .valid(Valid::Between(0, 100));
+                .valid(Validator::Between(0, 100));
         /// Whether the balancer moves replicas automatically. Off by default, because moves use
         /// disk and network bandwidth and override manual placement. `klamm cluster balance
         /// --apply` runs it on demand.
@@ -280,32 +280,32 @@ settings! {
             row("klamm.balance.enable", Kind::Boolean, "false").cluster_wide();
         /// How often the balancer checks for imbalance.
         balance_interval_ms: i64 = row("klamm.balance.interval.ms", Kind::Long, "300000")
-            .valid(Valid::Between(1000, 86_400_000))
+            .valid(Validator::Between(1000, 86_400_000))
             .cluster_wide();
         /// The maximum number of replicas that the balancer moves at once. A swap needs two.
         balance_moves_max: i32 = row("klamm.balance.moves.max", Kind::Int, "10")
-            .valid(Valid::AtLeast(2))
+            .valid(Validator::AtLeast(2))
             .cluster_wide();
         /// The maximum number of partitions that are moved off draining brokers at once.
         drain_partitions_max: i32 =
-            row("klamm.drain.partitions.max", Kind::Int, "10").valid(Valid::AtLeast(1)).cluster_wide();
+            row("klamm.drain.partitions.max", Kind::Int, "10").valid(Validator::AtLeast(1)).cluster_wide();
         /// How long a broker in a multi-broker cluster waits on shutdown until it is safe to stop:
         /// it holds the disruption lease, and no partition would go offline or under min ISR. After
         /// this time it stops anyway. Keep it below the termination grace period.
         stop_wait_ms: i64 = row("klamm.stop.wait.ms", Kind::Long, "240000")
-            .valid(Valid::AtLeast(0))
+            .valid(Validator::AtLeast(0))
             .cluster_wide();
         /// How long a stopped broker keeps the disruption lease if it does not return. A broker
         /// that returns releases the lease once it is in sync.
         stop_lease_ms: i64 = row("klamm.stop.lease.ms", Kind::Long, "120000")
-            .valid(Valid::Between(1000, 86_400_000))
+            .valid(Validator::Between(1000, 86_400_000))
             .cluster_wide();
 
         /// Whether log compaction is enabled.
         cleaner_enable: bool = row("log.cleaner.enable", Kind::Boolean, "true");
         /// How long the log cleaner waits between checks for logs to compact.
         cleaner_backoff_ms: i64 = row("log.cleaner.backoff.ms", Kind::Long, "15000")
-            .valid(Valid::AtLeast(0))
+            .valid(Validator::AtLeast(0))
             .cluster_wide();
         /// The maximum memory for the log cleaner's key map, capped at one eighth of
         /// `klamm.memory.bytes`. Keys that do not fit are handled in the next pass.
@@ -322,10 +322,10 @@ settings! {
         /// `file:///FOLDER`. It must be the same on all brokers and controllers, and must not be
         /// shared with another cluster.
         tier_bucket: Option<BucketUrl> =
-            unset("klamm.tier.bucket", Kind::String).valid(Valid::Bucket);
+            unset("klamm.tier.bucket", Kind::String).valid(Validator::Bucket);
         /// The endpoint of an S3-compatible object store other than Amazon S3: `https://host:port`.
         tier_endpoint: Option<String> =
-            unset("klamm.tier.endpoint", Kind::String).valid(Valid::HttpAddress);
+            unset("klamm.tier.endpoint", Kind::String).valid(Validator::HttpAddress);
         /// The region of the bucket. Defaults to `AWS_REGION` or the instance's region, or to
         /// `us-east-1` if `klamm.tier.endpoint` is set.
         tier_region: Option<String> = unset("klamm.tier.region", Kind::String);
@@ -343,38 +343,38 @@ settings! {
         /// When S3 requests include checksums: `when_supported`, which older object stores reject,
         /// or `when_required`. Defaults to `when_required` if `klamm.tier.endpoint` is set.
         tier_checksum_mode: Option<String> = unset("klamm.tier.checksum.mode", Kind::String)
-            .valid(Valid::OneOf(&["when_supported", "when_required"]));
+            .valid(Validator::OneOf(&["when_supported", "when_required"]));
         /// How long an unreferenced object stays in the bucket before it is deleted. It must exceed
         /// the longest read, and the time a metadata change takes to reach all brokers.
         tier_grace_ms: i64 =
-            row("klamm.tier.grace.ms", Kind::Long, "600000").valid(Valid::AtLeast(60_000));
+            row("klamm.tier.grace.ms", Kind::Long, "600000").valid(Validator::AtLeast(60_000));
         /// The size in bytes of the disk cache for remote reads; 0 disables it. The cache is
         /// dropped when the volume is almost full.
         tier_cache_bytes: i64 =
-            row("klamm.tier.cache.bytes", Kind::Long, "1073741824").valid(Valid::AtLeast(0));
+            row("klamm.tier.cache.bytes", Kind::Long, "1073741824").valid(Validator::AtLeast(0));
         /// The maximum average upload rate per broker, in bytes per second (KIP-956). Throttled
         /// segments exist only on local disks for longer.
         tier_copy_rate: i64 =
             row("remote.log.manager.copy.max.bytes.per.second", Kind::Long, "9223372036854775807")
-                .valid(Valid::AtLeast(1))
+                .valid(Validator::AtLeast(1))
                 .cluster_wide();
         /// The maximum average rate at which a broker reads from the bucket for consumers, in bytes
         /// per second (KIP-956). Cache hits do not count. By default, the rate adapts to live traffic.
         tier_fetch_rate: i64 =
             row("remote.log.manager.fetch.max.bytes.per.second", Kind::Long, "9223372036854775807")
-                .valid(Valid::AtLeast(1))
+                .valid(Validator::AtLeast(1))
                 .cluster_wide();
         /// The period over which every remote segment is read once to detect corruption; -1
 /// disables verification, including the read-back of each upload.
         tier_verify_interval_ms: i64 =
-            row("klamm.tier.verify.interval.ms", Kind::Long, "2592000000").valid(Valid::AtLeast(-1));
+            row("klamm.tier.verify.interval.ms", Kind::Long, "2592000000").valid(Validator::AtLeast(-1));
         /// Whether a new cluster is restored from the bucket. `true` restores the cluster id,
         /// topics, topic settings, committed offsets and all uploaded records; topics cannot be
         /// created until it finishes. `read-only` serves and follows the topics of a cluster that
         /// may still be running, rejects writes, and never modifies the bucket. Ignored by an
         /// existing cluster.
         tier_restore: Restore =
-            row("klamm.tier.restore", Kind::String, "false").valid(Valid::OneOf(&Restore::NAMES));
+            row("klamm.tier.restore", Kind::String, "false").valid(Validator::OneOf(&Restore::NAMES));
         /// The `lifeId` of the bucket's previous owner, from the `owner` object. Setting it
         /// confirms that none of that cluster's brokers will run again. Required by
         /// `klamm.tier.restore=true` if the object store ignores conditional writes, because the
@@ -382,44 +382,44 @@ settings! {
         tier_takeover: Option<String> = unset("klamm.tier.takeover", Kind::String);
 
         /// The number of threads that serve partitions and connections; 0 means one per two cores.
-        num_shards: i32 = row("klamm.shards", Kind::Int, "0").valid(Valid::Between(0, 1024));
+        num_shards: i32 = row("klamm.shards", Kind::Int, "0").valid(Validator::Between(0, 1024));
         /// The memory budget shared by requests, responses, caches, queues and group member
         /// metadata; 0 means half of the cgroup memory limit, up to 512 MiB.
-        memory_bytes: i64 = row("klamm.memory.bytes", Kind::Long, "0").valid(Valid::AtLeast(0));
+        memory_bytes: i64 = row("klamm.memory.bytes", Kind::Long, "0").valid(Validator::AtLeast(0));
         /// The memory of each broker for topics, replicas, settings, ACLs, users and quotas. The
         /// controller rejects requests that would exceed it. 0 means a quarter of the controller's
         /// cgroup memory limit, or 4 GiB without one.
         metadata_memory_bytes: i64 =
-            row("klamm.metadata.memory.bytes", Kind::Long, "0").valid(Valid::AtLeast(0)).cluster_wide();
+            row("klamm.metadata.memory.bytes", Kind::Long, "0").valid(Validator::AtLeast(0)).cluster_wide();
         /// The memory for caching the newest records, divided among the shards. If
 /// `klamm.memory.bytes` is below 512 MiB, the cache takes at most an eighth of it.
         tail_cache_bytes: i64 =
-            row("klamm.tail.cache.bytes", Kind::Long, "67108864").valid(Valid::AtLeast(0));
+            row("klamm.tail.cache.bytes", Kind::Long, "67108864").valid(Validator::AtLeast(0));
         /// The smallest read that is sent to a plaintext consumer directly from the page cache, if the
         /// broker wrote or verified it in the last minute; -1 verifies every read from a file.
         zero_copy_min_bytes: i32 =
-            row("klamm.zero.copy.min.bytes", Kind::Int, "32768").valid(Valid::AtLeast(-1));
+            row("klamm.zero.copy.min.bytes", Kind::Int, "32768").valid(Validator::AtLeast(-1));
         /// The smallest append that runs in the write pool instead of on its shard; 0 moves all.
         write_offload_min_bytes: i32 =
-            row("klamm.write.offload.min.bytes", Kind::Int, "131072").valid(Valid::AtLeast(0));
+            row("klamm.write.offload.min.bytes", Kind::Int, "131072").valid(Validator::AtLeast(0));
         /// The maximum time before a written record is flushed to disk.
         flush_interval_ms: i64 = row("klamm.flush.interval.ms", Kind::Long, "1000")
-            .valid(Valid::Between(1, 60_000))
+            .valid(Validator::Between(1, 60_000))
             .cluster_wide();
         /// The rate at which a broker reads its local segments in the background to detect
         /// corruption; 0 disables that. Each pass starts an hour after the previous one.
         log_verify_bytes_per_second: i64 =
             row("klamm.log.verify.bytes.per.second", Kind::Long, "1048576")
-                .valid(Valid::AtLeast(0))
+                .valid(Validator::AtLeast(0))
                 .cluster_wide();
         /// The total log size in bytes at which produce requests are rejected; 0 means no limit.
         storage_limit_bytes: i64 = row("klamm.storage.limit.bytes", Kind::Long, "0")
-            .valid(Valid::AtLeast(0))
+            .valid(Validator::AtLeast(0))
             .per_broker();
         /// The file with the host's boot id, used to detect a reboot.
         boot_id_path: String =
             row("klamm.boot.id.path", Kind::String, "/proc/sys/kernel/random/boot_id")
-                .valid(Valid::NonEmpty);
+                .valid(Validator::NonEmpty);
         /// The `host:port` that serves `/livez`, `/readyz`, `/startupz` and `/metrics`; empty
         /// disables it.
         http_listener: String = row("klamm.http.listener", Kind::String, "127.0.0.1:9644");
@@ -430,7 +430,7 @@ settings! {
             row("klamm.schema.registry.listener", Kind::String, "127.0.0.1:8081");
         /// The size of the schema registry in memory at which it refuses new versions.
         schema_registry_max_bytes: i64 =
-            row("klamm.schema.registry.max.bytes", Kind::Long, "67108864").valid(Valid::AtLeast(1));
+            row("klamm.schema.registry.max.bytes", Kind::Long, "67108864").valid(Validator::AtLeast(1));
         /// The listener whose certificates and authentication the REST API uses. Required if there
         /// are several listeners and any of them uses TLS or SASL.
         schema_registry_security_listener: String =
@@ -438,29 +438,29 @@ settings! {
         /// The maximum number of topics with their own metric series on a broker. The rest are
         /// combined as `(others)`.
         metrics_topics_max: i32 =
-            row("klamm.metrics.topics.max", Kind::Int, "1000").valid(Valid::Between(0, 100_000));
+            row("klamm.metrics.topics.max", Kind::Int, "1000").valid(Validator::Between(0, 100_000));
         /// The maximum number of group and topic pairs with their own lag series on a broker. The
         /// rest are combined as `(others)`, with the total lag in records and the maximum in
         /// seconds.
         metrics_groups_max: i32 =
-            row("klamm.metrics.groups.max", Kind::Int, "1000").valid(Valid::Between(0, 100_000));
+            row("klamm.metrics.groups.max", Kind::Int, "1000").valid(Validator::Between(0, 100_000));
         /// Requests that take at least this long are logged and traced; -1 disables this. Time
         /// spent waiting for records or for other members to join a group does not count.
         slow_request_ms: i64 = row("klamm.slow.request.ms", Kind::Long, "1000")
-            .valid(Valid::AtLeast(-1))
+            .valid(Validator::AtLeast(-1))
             .cluster_wide();
         /// The OTLP/HTTP endpoint for request traces: `http://host:4318`. If unset, no traces are
         /// exported.
         trace_endpoint: Option<String> =
-            unset("klamm.trace.endpoint", Kind::String).valid(Valid::HttpAddress);
+            unset("klamm.trace.endpoint", Kind::String).valid(Validator::HttpAddress);
         /// Trace one in this many requests, in addition to slow and failed requests; 0 traces only
         /// those.
         trace_sample_every: i64 = row("klamm.trace.sample.every", Kind::Long, "1000")
-            .valid(Valid::AtLeast(0))
+            .valid(Validator::AtLeast(0))
             .cluster_wide();
         /// How long a stopping broker lets requests finish before it closes their connections.
         shutdown_timeout_ms: i64 =
-            row("klamm.shutdown.timeout.ms", Kind::Long, "30000").valid(Valid::AtLeast(0));
+            row("klamm.shutdown.timeout.ms", Kind::Long, "30000").valid(Validator::AtLeast(0));
     }
 }
 
@@ -476,9 +476,9 @@ impl BrokerConfig {
             .inter_broker_listener_name
             .as_deref()
             .unwrap_or(&self.security_inter_broker_protocol);
-        let all = self.advertised();
-        let named = all.iter().find(|listener| listener.name.eq_ignore_ascii_case(name));
-        named.or(all.first()).expect("an empty list is refused")
+        let listeners = self.advertised();
+        let named = listeners.iter().find(|listener| listener.name.eq_ignore_ascii_case(name));
+        named.or(listeners.first()).expect("an empty list is refused")
     }
 
     /// Whether this node is there for the quorum alone.
@@ -487,16 +487,16 @@ impl BrokerConfig {
     }
 
     /// Whether a listener is one of the controllers', on which no client reaches a broker.
-    pub fn is_controllers(&self, listener: &str) -> bool {
+    pub fn is_controller_listener(&self, listener: &str) -> bool {
         list(&self.controller_listener_names).any(|name| name.eq_ignore_ascii_case(listener))
     }
 
     /// Whether a listener answers what only brokers and who operates them may ask.
     pub fn is_internal(&self, listener: &str) -> bool {
-        let is_it = |name: &str| name.eq_ignore_ascii_case(listener);
-        is_it(&self.inter_broker_listener().name)
-            || is_it("forward")
-            || self.is_controllers(listener)
+        let has_name = |name: &str| name.eq_ignore_ascii_case(listener);
+        has_name(&self.inter_broker_listener().name)
+            || has_name("forward")
+            || self.is_controller_listener(listener)
     }
 
     /// Whether connection limits apply to a listener. Clients must not be able to lock other brokers out.
@@ -506,8 +506,9 @@ impl BrokerConfig {
 
     /// The maximum number of connections from an address.
     pub fn max_connections_from(&self, address: std::net::IpAddr) -> i32 {
-        let own = self.connection_overrides().flatten().find(|it| it.0 == address.to_canonical());
-        own.map_or(self.max_connections_per_ip, |it| it.1)
+        let override_entry =
+            self.connection_overrides().flatten().find(|it| it.0 == address.to_canonical());
+        override_entry.map_or(self.max_connections_per_ip, |it| it.1)
     }
 
     /// The entries of `max.connections.per.ip.overrides`, with `None` for one that is not an address and a count.
@@ -546,12 +547,12 @@ impl BrokerConfig {
                 "the session timeout must be at least twice the heartbeat interval",
             ));
         }
-        let (least, most) = (self.group_min_session_timeout_ms, self.group_max_session_timeout_ms);
-        if least > most {
+        let (min, max) = (self.group_min_session_timeout_ms, self.group_max_session_timeout_ms);
+        if min > max {
             return Err(conflict(
                 "group.min.session.timeout.ms",
-                least,
-                format_args!("group.max.session.timeout.ms = {most}"),
+                min,
+                format_args!("group.max.session.timeout.ms = {max}"),
                 "the minimum must not exceed the maximum",
             ));
         }
@@ -573,14 +574,14 @@ impl BrokerConfig {
         if !self.controller_quorum_voters.is_empty() || list(servers).next().is_none() {
             return Ok(None);
         }
-        let own = || {
+        let local_address = || {
             let [server] = list(servers).collect::<Vec<_>>()[..] else { return None };
             let address: Listener = format!("CONTROLLER://{server}").parse().ok()?;
-            let mut all = self.listeners.iter().chain(self.advertised());
-            let listener = all.find(|listener| listener.port == address.port)?;
+            let mut listeners = self.listeners.iter().chain(self.advertised());
+            let listener = listeners.find(|listener| listener.port == address.port)?;
             Some(Listener { name: listener.name.clone(), ..address })
         };
-        match own().filter(|_| self.has_controller_role()) {
+        match local_address().filter(|_| self.has_controller_role()) {
             Some(address) => Ok(Some(address)),
             None => Err(ConfigError::UnknownVoters { servers: servers.clone() }),
         }
@@ -588,8 +589,8 @@ impl BrokerConfig {
 
     fn check_roles(&self) -> Result<(), ConfigError> {
         let roles = &self.process_roles;
-        let votes = self.controller_quorum_voters.iter().any(|voter| voter.id == self.node_id);
-        if votes && !self.has_controller_role() {
+        let is_voter = self.controller_quorum_voters.iter().any(|voter| voter.id == self.node_id);
+        if is_voter && !self.has_controller_role() {
             return Err(conflict(
                 "process.roles",
                 roles,
@@ -597,8 +598,11 @@ impl BrokerConfig {
                 "a voter must have the controller role",
             ));
         }
-        let mut clients = self.advertised().iter().filter(|one| !self.is_controllers(&one.name));
-        match (self.is_controller_only(), clients.next()) {
+        let mut client_listeners = self
+            .advertised()
+            .iter()
+            .filter(|listener| !self.is_controller_listener(&listener.name));
+        match (self.is_controller_only(), client_listeners.next()) {
             (true, Some(listener)) => Err(conflict(
                 "process.roles",
                 roles,
@@ -616,12 +620,12 @@ impl BrokerConfig {
     }
 
     fn check_listeners(&self) -> Result<(), ConfigError> {
-        for (at, listener) in self.listeners.iter().enumerate() {
-            let before = &self.listeners[..at];
+        for (index, listener) in self.listeners.iter().enumerate() {
+            let earlier = &self.listeners[..index];
             let same_port = |other: &Listener| {
                 other.port == listener.port && other.port != 0 && other.host == listener.host
             };
-            if before.iter().any(|other| other.name == listener.name || same_port(other)) {
+            if earlier.iter().any(|other| other.name == listener.name || same_port(other)) {
                 return Err(conflict(
                     "listeners",
                     listener,
@@ -632,7 +636,7 @@ impl BrokerConfig {
             match self.security_protocol(&listener.name) {
                 Some(protocol) if crate::Protocol::parse(protocol).is_some() => {}
                 // As in Kafka, controller listeners default to PLAINTEXT.
-                None if self.is_controllers(&listener.name) => {}
+                None if self.is_controller_listener(&listener.name) => {}
                 Some(protocol) => {
                     return Err(conflict(
                         "listeners",
@@ -720,10 +724,10 @@ pub fn rows() -> impl Iterator<Item = &'static Setting> {
         .chain(group_coordinator::DEFAULTS)
         .chain(group_coordinator::BOUNDS)
         .chain(crate::TelemetryConfig::ROWS)
-        .chain(known::CONSTRUCTION)
-        .chain(known::LATER)
-        .chain(known::BOUNDS)
-        .chain(known::OBSOLETE)
+        .chain(compat::INTERNALS)
+        .chain(compat::FEATURES)
+        .chain(compat::ADVANCED)
+        .chain(compat::OBSOLETE)
 }
 
 /// The row of a broker setting.
@@ -734,7 +738,7 @@ pub fn find(key: &str) -> Result<&'static Setting, ConfigError> {
     if let Some((_, row)) = super::security::split_listener_key(key) {
         return Ok(row);
     }
-    match known::REFUSED.iter().find(|(prefix, _)| key.starts_with(prefix)) {
+    match compat::REJECTED_PREFIXES.iter().find(|(prefix, _)| key.starts_with(prefix)) {
         Some((_, hint)) => {
             Err(ConfigError::Unsupported { key: key.to_owned(), hint: (*hint).to_owned() })
         }

@@ -4,12 +4,14 @@ use super::*;
 use crate::{Properties, Settings};
 
 fn resolve(text: &str) -> Result<BrokerConfig, String> {
-    let fixed: Properties = crate::properties::parse(text).unwrap();
-    Settings::resolve(fixed).map(|settings| settings.broker).map_err(|error| error.to_string())
+    let static_layer: Properties = crate::properties::parse(text).unwrap();
+    Settings::resolve(static_layer)
+        .map(|settings| settings.broker)
+        .map_err(|error| error.to_string())
 }
 
 #[test]
-fn a_broker_starts_with_no_settings_at_all() {
+fn defaults_apply_without_any_settings() {
     let broker = resolve("").unwrap();
     assert_eq!(broker.node_id, 1);
     assert_eq!(broker.listeners[0].to_string(), "PLAINTEXT://:9092");
@@ -19,7 +21,7 @@ fn a_broker_starts_with_no_settings_at_all() {
 }
 
 #[test]
-fn a_file_made_for_kafka_starts_a_broker() {
+fn kafka_config_file_is_accepted() {
     let broker = resolve(
         "process.roles=broker,controller\nbroker.id=4\ncontroller.quorum.voters=1@localhost:9093\n\
          listeners=PLAINTEXT://:9092,CONTROLLER://:9093\ncontroller.listener.names=CONTROLLER\n\
@@ -35,7 +37,7 @@ fn a_file_made_for_kafka_starts_a_broker() {
 }
 
 #[test]
-fn what_would_do_harm_is_refused() {
+fn unsafe_or_inconsistent_settings_are_rejected() {
     for (text, expected) in [
         (
             "log.dirs=/a,/b",
@@ -120,7 +122,7 @@ fn what_would_do_harm_is_refused() {
 }
 
 #[test]
-fn the_internal_listeners_are_those_of_brokers_and_controllers_and_forward() {
+fn inter_broker_controller_and_forward_listeners_are_internal() {
     let map = "listener.security.protocol.map=A:PLAINTEXT,B:PLAINTEXT,C:PLAINTEXT,\
                PLAINTEXT:PLAINTEXT,FORWARD:PLAINTEXT\n";
     for (text, internal) in [
@@ -133,14 +135,14 @@ fn the_internal_listeners_are_those_of_brokers_and_controllers_and_forward() {
         ("listeners=A://:1,B://:2,C://:3\ncontroller.listener.names=C", "A C"),
     ] {
         let broker = resolve(&format!("{map}{text}")).unwrap();
-        let names = broker.listeners.iter().map(|one| &*one.name);
-        let found: Vec<&str> = names.filter(|name| broker.is_internal(name)).collect();
-        assert_eq!(found.join(" "), internal, "{text}");
+        let names = broker.listeners.iter().map(|listener| &*listener.name);
+        let internal_names: Vec<&str> = names.filter(|name| broker.is_internal(name)).collect();
+        assert_eq!(internal_names.join(" "), internal, "{text}");
     }
 }
 
 #[test]
-fn listeners_are_read_and_printed() {
+fn listeners_round_trip_through_text() {
     for text in ["PLAINTEXT://:9092", "IN-1://localhost:0", "X_Y://[::1]:65535"] {
         assert_eq!(text.parse::<Listener>().unwrap().to_string(), text);
     }
@@ -152,7 +154,7 @@ fn listeners_are_read_and_printed() {
 }
 
 #[test]
-fn every_row_is_sound() {
+fn every_row_is_valid() {
     let mut keys: Vec<_> = rows().map(|row| row.key).collect();
     keys.sort_unstable();
     for pair in keys.windows(2) {
@@ -170,7 +172,7 @@ fn every_row_is_sound() {
 }
 
 #[test]
-fn voters_of_the_quorum_are_ids_and_addresses() {
+fn quorum_voters_are_parsed_as_id_and_address() {
     let voters = |text: &str| {
         resolve(&format!("controller.quorum.voters={text}"))
             .map(|broker| broker.controller_quorum_voters)
@@ -186,7 +188,7 @@ fn voters_of_the_quorum_are_ids_and_addresses() {
 }
 
 #[test]
-fn a_bucket_is_named_by_its_address() {
+fn bucket_url_and_endpoint_are_validated() {
     let bucket =
         |text: &str| resolve(&format!("klamm.tier.bucket={text}")).map(|broker| broker.tier_bucket);
     let s3 = |name: &str, prefix: &str| BucketUrl::S3 { name: name.into(), prefix: prefix.into() };
@@ -194,7 +196,7 @@ fn a_bucket_is_named_by_its_address() {
         ("s3://tier", s3("tier", ""), "s3://tier"),
         ("s3://tier/", s3("tier", ""), "s3://tier"),
         ("s3://tier/a/b/", s3("tier", "a/b"), "s3://tier/a/b"),
-        ("file:///srv/tier", BucketUrl::Folder("/srv/tier".to_owned()), "file:///srv/tier"),
+        ("file:///srv/tier", BucketUrl::Dir("/srv/tier".to_owned()), "file:///srv/tier"),
     ] {
         assert_eq!(expected.to_string(), printed);
         assert_eq!(bucket(text), Ok(Some(expected)), "{text}");
@@ -204,19 +206,19 @@ fn a_bucket_is_named_by_its_address() {
         assert!(error.ends_with("expected s3://BUCKET/PREFIX or file:///FOLDER"), "{bad}: {error}");
     }
     assert_eq!(resolve("").unwrap().tier_bucket, None);
-    for (text, is_good) in [
+    for (text, is_valid) in [
         ("https://s3.example:9000", true),
         ("http://127.0.0.1:7070", true),
         ("s3.example:9000", false),
         ("https://:9000", false),
     ] {
-        assert_eq!(resolve(&format!("klamm.tier.endpoint={text}")).is_ok(), is_good, "{text}");
+        assert_eq!(resolve(&format!("klamm.tier.endpoint={text}")).is_ok(), is_valid, "{text}");
     }
 }
 
 #[test]
-fn a_node_that_should_join_other_controllers_needs_the_voters() {
-    let with = |roles: &str, servers: &str| {
+fn joining_other_controllers_requires_a_voter_list() {
+    let resolve_with = |roles: &str, servers: &str| {
         resolve(&format!(
             "listeners=PLAINTEXT://:9092,CONTROLLER://:9093\ncontroller.listener.names=CONTROLLER\n\
              process.roles={roles}\ncontroller.quorum.bootstrap.servers={servers}"
@@ -228,14 +230,15 @@ fn a_node_that_should_join_other_controllers_needs_the_voters() {
         ("broker,controller", "a:19093"),
     ] {
         let expected = ConfigError::UnknownVoters { servers: servers.to_owned() };
-        assert_eq!(with(roles, servers).unwrap_err(), expected.to_string());
+        assert_eq!(resolve_with(roles, servers).unwrap_err(), expected.to_string());
     }
-    let alone = with("broker,controller", "localhost:9093").unwrap().standalone_controller();
-    assert_eq!(alone.unwrap().unwrap().to_string(), "CONTROLLER://localhost:9093");
+    let standalone =
+        resolve_with("broker,controller", "localhost:9093").unwrap().standalone_controller();
+    assert_eq!(standalone.unwrap().unwrap().to_string(), "CONTROLLER://localhost:9093");
 }
 
 #[test]
-fn values_that_kafka_accepts_start_a_broker() {
+fn values_that_kafka_accepts_are_accepted() {
     for text in [
         "advertised.listeners=PLAINTEXT://:9092",
         "listener.security.protocol.map=plaintext:plaintext",
@@ -253,9 +256,12 @@ fn values_that_kafka_accepts_start_a_broker() {
 #[test]
 fn throttle_rates_can_be_cluster_defaults() {
     let layer = |text| crate::properties::parse(text).unwrap();
-    let all = layer("leader.replication.throttled.rate=5\nfollower.replication.throttled.rate=6");
+    let cluster_defaults =
+        layer("leader.replication.throttled.rate=5\nfollower.replication.throttled.rate=6");
     let settings = Settings::resolve(Properties::new()).unwrap();
-    let broker =
-        settings.with_dynamic(all, layer("leader.replication.throttled.rate=7")).unwrap().broker;
+    let broker = settings
+        .with_dynamic(cluster_defaults, layer("leader.replication.throttled.rate=7"))
+        .unwrap()
+        .broker;
     assert_eq!((broker.leader_throttled_rate, broker.follower_throttled_rate), (Some(7), Some(6)));
 }

@@ -1,7 +1,7 @@
 //! The settings of client metrics (KIP-714): those of a subscription, and the broker's limits.
 
 use crate::error::ConfigError;
-use crate::setting::{Kind, Setting, Valid};
+use crate::setting::{Kind, Setting, Validator};
 use crate::table::settings;
 use crate::{Properties, Settings};
 
@@ -14,7 +14,7 @@ settings! {
     pub struct SubscriptionSettings {
         /// How often clients push metrics.
         interval_ms: i32 =
-            row("interval.ms", Kind::Int, "300000").valid(Valid::Between(100, 3_600_000));
+            row("interval.ms", Kind::Int, "300000").valid(Validator::Between(100, 3_600_000));
         /// Selectors such as `client_id=orders-.*`, all of which a client must match. Empty matches every client.
         selectors: String = row("match", Kind::List, "");
         /// Prefixes of the metric names that clients push, or `*` for all.
@@ -27,10 +27,10 @@ settings! {
     pub struct TelemetryConfig {
         /// The maximum size of one push of client metrics, also after decompression.
         max_bytes: i32 =
-            Setting::new("telemetry.max.bytes", Kind::Int, Some("1048576")).valid(Valid::AtLeast(1));
+            Setting::new("telemetry.max.bytes", Kind::Int, Some("1048576")).valid(Validator::AtLeast(1));
         /// The maximum number of client metric series that a broker keeps. Each client counts as one more.
         series_max: i32 =
-            row("klamm.metrics.client.series.max", Kind::Int, "10000").valid(Valid::AtLeast(0));
+            row("klamm.metrics.client.series.max", Kind::Int, "10000").valid(Validator::AtLeast(0));
     }
 }
 

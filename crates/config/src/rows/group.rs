@@ -1,16 +1,16 @@
 //! The settings of a group (KIP-848, KIP-932, KIP-1071). Members of classic groups choose their own timeouts.
 
-use super::known::{NO_TAGS, ONE_ASSIGNOR, SHARE_ASSIGNMENT};
+use super::compat::{NO_TAGS, ONE_ASSIGNOR, SHARE_ASSIGNMENT};
 use crate::error::ConfigError;
 use crate::group::ShareOffsetReset;
-use crate::setting::{Alias, Kind, Setting, Valid};
+use crate::setting::{Alias, Kind, Setting, Validator};
 use crate::table::settings;
 
 const fn row(key: &'static str, kind: Kind, default: &'static str) -> Setting {
     Setting::new(key, kind, Some(default)).cluster_wide()
 }
 
-const fn same(key: &'static str) -> Alias {
+const fn alias(key: &'static str) -> Alias {
     Alias { key, scale: 1 }
 }
 
@@ -20,104 +20,104 @@ settings! {
         /// The shortest time between two assignments.
         consumer_assignment_interval_ms: i32 =
             row("consumer.assignment.interval.ms", Kind::Int, "1000")
-                .valid(Valid::AtLeast(0))
-                .aliases(&[same("group.consumer.assignment.interval.ms")]);
+                .valid(Validator::AtLeast(0))
+                .aliases(&[alias("group.consumer.assignment.interval.ms")]);
         /// The heartbeat interval given to members.
         consumer_heartbeat_interval_ms: i32 =
             row("consumer.heartbeat.interval.ms", Kind::Int, "5000")
-                .valid(Valid::AtLeast(1))
-                .aliases(&[same("group.consumer.heartbeat.interval.ms")]);
+                .valid(Validator::AtLeast(1))
+                .aliases(&[alias("group.consumer.heartbeat.interval.ms")]);
         /// A member is removed after this long without a heartbeat.
         consumer_session_timeout_ms: i32 =
             row("consumer.session.timeout.ms", Kind::Int, "45000")
-                .valid(Valid::AtLeast(1))
-                .aliases(&[same("group.consumer.session.timeout.ms")]);
+                .valid(Validator::AtLeast(1))
+                .aliases(&[alias("group.consumer.session.timeout.ms")]);
         /// Whether dead-letter records include the content of the original record.
         dead_letter_copy_record: bool =
             row("errors.deadletterqueue.copy.record.enable", Kind::Boolean, "false");
         /// The dead-letter topic of a share group.
         dead_letter_topic: String =
-            row("errors.deadletterqueue.topic.name", Kind::String, "").valid(Valid::TopicName);
+            row("errors.deadletterqueue.topic.name", Kind::String, "").valid(Validator::TopicName);
         /// Where a share group begins: `latest`, `earliest`, or `by_duration:` and an ISO 8601 duration.
         share_auto_offset_reset: ShareOffsetReset =
-            row("share.auto.offset.reset", Kind::String, "latest").valid(Valid::OffsetReset);
+            row("share.auto.offset.reset", Kind::String, "latest").valid(Validator::OffsetReset);
         /// The maximum number of delivery attempts for a record.
         share_delivery_count_limit: i32 =
             row("share.delivery.count.limit", Kind::Int, "5")
-                .valid(Valid::AtLeast(2))
-                .aliases(&[same("group.share.delivery.count.limit")]);
+                .valid(Validator::AtLeast(2))
+                .aliases(&[alias("group.share.delivery.count.limit")]);
         /// The heartbeat interval given to members.
         share_heartbeat_interval_ms: i32 =
             row("share.heartbeat.interval.ms", Kind::Int, "5000")
-                .valid(Valid::AtLeast(1))
-                .aliases(&[same("group.share.heartbeat.interval.ms")]);
+                .valid(Validator::AtLeast(1))
+                .aliases(&[alias("group.share.heartbeat.interval.ms")]);
         /// Whether a share group sees records of open and aborted transactions.
         share_isolation_level: String =
             row("share.isolation.level", Kind::String, "read_uncommitted")
-                .valid(Valid::OneOf(&["read_committed", "read_uncommitted"]));
+                .valid(Validator::OneOf(&["read_committed", "read_uncommitted"]));
         /// The maximum number of record locks per partition.
         share_partition_max_record_locks: i32 =
             row("share.partition.max.record.locks", Kind::Int, "2000")
-                .valid(Valid::AtLeast(100))
-                .aliases(&[same("group.share.partition.max.record.locks")]);
+                .valid(Validator::AtLeast(100))
+                .aliases(&[alias("group.share.partition.max.record.locks")]);
         /// How long an acquired record stays locked before it is redelivered.
         share_record_lock_duration_ms: i32 =
             row("share.record.lock.duration.ms", Kind::Int, "30000")
-                .valid(Valid::AtLeast(1000))
-                .aliases(&[same("group.share.record.lock.duration.ms")]);
+                .valid(Validator::AtLeast(1000))
+                .aliases(&[alias("group.share.record.lock.duration.ms")]);
         /// Whether a member may renew a record lock.
         share_renew_acknowledge_enable: bool =
             row("share.renew.acknowledge.enable", Kind::Boolean, "true");
         /// A member is removed after this long without a heartbeat.
         share_session_timeout_ms: i32 =
             row("share.session.timeout.ms", Kind::Int, "45000")
-                .valid(Valid::AtLeast(1))
-                .aliases(&[same("group.share.session.timeout.ms")]);
+                .valid(Validator::AtLeast(1))
+                .aliases(&[alias("group.share.session.timeout.ms")]);
         /// The shortest time between two assignments.
         streams_assignment_interval_ms: i32 =
             row("streams.assignment.interval.ms", Kind::Int, "1000")
-                .valid(Valid::AtLeast(0))
-                .aliases(&[same("group.streams.assignment.interval.ms")]);
+                .valid(Validator::AtLeast(0))
+                .aliases(&[alias("group.streams.assignment.interval.ms")]);
         /// The heartbeat interval given to members.
         streams_heartbeat_interval_ms: i32 =
             row("streams.heartbeat.interval.ms", Kind::Int, "5000")
-                .valid(Valid::AtLeast(1))
-                .aliases(&[same("group.streams.heartbeat.interval.ms")]);
+                .valid(Validator::AtLeast(1))
+                .aliases(&[alias("group.streams.heartbeat.interval.ms")]);
         /// How long an empty group waits for more members.
         streams_initial_rebalance_delay_ms: i32 =
             row("streams.initial.rebalance.delay.ms", Kind::Int, "3000")
-                .valid(Valid::AtLeast(0))
-                .aliases(&[same("group.streams.initial.rebalance.delay.ms")]);
+                .valid(Validator::AtLeast(0))
+                .aliases(&[alias("group.streams.initial.rebalance.delay.ms")]);
         /// Standby replicas of a task's state.
         streams_num_standby_replicas: i32 =
             row("streams.num.standby.replicas", Kind::Int, "0")
-                .valid(Valid::AtLeast(0))
-                .aliases(&[same("group.streams.num.standby.replicas")]);
+                .valid(Validator::AtLeast(0))
+                .aliases(&[alias("group.streams.num.standby.replicas")]);
         /// A member is removed after this long without a heartbeat.
         streams_session_timeout_ms: i32 =
             row("streams.session.timeout.ms", Kind::Int, "45000")
-                .valid(Valid::AtLeast(1))
-                .aliases(&[same("group.streams.session.timeout.ms")]);
+                .valid(Validator::AtLeast(1))
+                .aliases(&[alias("group.streams.session.timeout.ms")]);
     }
 }
 
-const KNOWN: &[Setting] = &[
+const IGNORED: &[Setting] = &[
     row("share.assignment.interval.ms", Kind::Int, "1000")
-        .valid(Valid::AtLeast(0))
+        .valid(Validator::AtLeast(0))
         .doc("The shortest time between two assignments.")
-        .inert(SHARE_ASSIGNMENT),
+        .ignored(SHARE_ASSIGNMENT),
     Setting::new("streams.assignor.name", Kind::String, None)
         .cluster_wide()
         .doc("The task assignor; null uses the broker's default.")
-        .inert(ONE_ASSIGNOR),
+        .ignored(ONE_ASSIGNOR),
     row("streams.rack.aware.assignment.tags", Kind::List, "")
         .doc("Tags of clients over which standby replicas are spread.")
-        .inert(NO_TAGS),
+        .ignored(NO_TAGS),
 ];
 
 /// Every group setting.
 pub fn rows() -> impl Iterator<Item = &'static Setting> {
-    GroupSettings::ROWS.iter().chain(KNOWN)
+    GroupSettings::ROWS.iter().chain(IGNORED)
 }
 
 /// The row of a group setting.

@@ -2,11 +2,11 @@
 
 use super::broker::row;
 use crate::group::MigrationPolicy;
-use crate::setting::{Kind, Setting, Valid};
+use crate::setting::{Kind, Setting, Validator};
 use crate::table::settings;
 
-const ONE: Valid = Valid::AtLeast(1);
-const ZERO: Valid = Valid::AtLeast(0);
+const ONE: Validator = Validator::AtLeast(1);
+const ZERO: Validator = Validator::AtLeast(0);
 const ASSIGNORS: &[&str] = &[
     "uniform",
     "range",
@@ -21,10 +21,10 @@ settings! {
         /// the feature `share.version`.
         protocols: String =
             row("group.coordinator.rebalance.protocols", Kind::List, "classic,consumer,streams")
-                .valid(Valid::ListOf(&["classic", "consumer", "share", "streams"]));
+                .valid(Validator::ListOf(&["classic", "consumer", "share", "streams"]));
         /// The server-side partition assignors; the first is the default.
         consumer_assignors: String =
-            row("group.consumer.assignors", Kind::List, "uniform,range").valid(Valid::ListOf(ASSIGNORS));
+            row("group.consumer.assignors", Kind::List, "uniform,range").valid(Validator::ListOf(ASSIGNORS));
         /// How many members a consumer group may have.
         consumer_max_size: i32 =
             row("group.consumer.max.size", Kind::Int, "2147483647").valid(ONE);
@@ -32,13 +32,13 @@ settings! {
         /// consumer protocol: `bidirectional`, `upgrade`, `downgrade` or `disabled`.
         migration_policy: MigrationPolicy =
             row("group.consumer.migration.policy", Kind::String, "bidirectional")
-                .valid(Valid::AnyCaseOf(&["bidirectional", "upgrade", "downgrade", "disabled"]));
+                .valid(Validator::AnyCaseOf(&["bidirectional", "upgrade", "downgrade", "disabled"]));
         /// How many members a streams group may have.
         streams_max_size: i32 =
             row("group.streams.max.size", Kind::Int, "2147483647").valid(ONE);
         /// How many members a share group may have.
         share_max_size: i32 =
-            row("group.share.max.size", Kind::Int, "200").valid(Valid::Between(1, 1000));
+            row("group.share.max.size", Kind::Int, "200").valid(Validator::Between(1, 1000));
         /// The maximum number of share sessions per broker.
         share_max_sessions: i32 =
             row("group.share.max.share.sessions", Kind::Int, "2000").valid(ONE);
@@ -57,10 +57,10 @@ pub const DEFAULTS: &[Setting] = &[
     row("group.consumer.assignment.interval.ms", Kind::Int, "1000").valid(ZERO).cluster_wide().doc("The shortest time between two assignments of a group."),
     row("group.consumer.heartbeat.interval.ms", Kind::Int, "5000").valid(ONE).doc("The heartbeat interval given to members."),
     row("group.consumer.session.timeout.ms", Kind::Int, "45000").valid(ONE).doc("A member is removed after this long without a heartbeat."),
-    row("group.share.delivery.count.limit", Kind::Int, "5").valid(Valid::Between(2, 10)).doc("The maximum number of delivery attempts for a record."),
+    row("group.share.delivery.count.limit", Kind::Int, "5").valid(Validator::Between(2, 10)).doc("The maximum number of delivery attempts for a record."),
     row("group.share.heartbeat.interval.ms", Kind::Int, "5000").valid(ONE).doc("The heartbeat interval given to members."),
-    row("group.share.partition.max.record.locks", Kind::Int, "2000").valid(Valid::Between(100, 10_000)).doc("The maximum number of record locks per partition."),
-    row("group.share.record.lock.duration.ms", Kind::Int, "30000").valid(Valid::Between(1000, 3_600_000)).doc("How long an acquired record stays locked before it is redelivered."),
+    row("group.share.partition.max.record.locks", Kind::Int, "2000").valid(Validator::Between(100, 10_000)).doc("The maximum number of record locks per partition."),
+    row("group.share.record.lock.duration.ms", Kind::Int, "30000").valid(Validator::Between(1000, 3_600_000)).doc("How long an acquired record stays locked before it is redelivered."),
     row("group.share.session.timeout.ms", Kind::Int, "45000").valid(ONE).doc("A member is removed after this long without a heartbeat."),
     row("group.streams.assignment.interval.ms", Kind::Int, "1000").valid(ZERO).cluster_wide().doc("The shortest time between two assignments of a group."),
     row("group.streams.heartbeat.interval.ms", Kind::Int, "5000").valid(ONE).doc("The heartbeat interval given to members."),
@@ -78,14 +78,14 @@ pub const BOUNDS: &[Setting] = &[
     row("group.consumer.max.heartbeat.interval.ms", Kind::Int, "15000").valid(ONE).doc("The longest heartbeat interval that a group may set."),
     row("group.consumer.min.session.timeout.ms", Kind::Int, "45000").valid(ONE).doc("The shortest session timeout that a group may set."),
     row("group.consumer.max.session.timeout.ms", Kind::Int, "60000").valid(ONE).doc("The longest session timeout that a group may set."),
-    row("group.share.min.delivery.count.limit", Kind::Int, "2").valid(Valid::Between(2, 5)).doc("The lowest delivery limit that a group may set."),
-    row("group.share.max.delivery.count.limit", Kind::Int, "10").valid(Valid::Between(5, 25)).doc("The highest delivery limit that a group may set."),
+    row("group.share.min.delivery.count.limit", Kind::Int, "2").valid(Validator::Between(2, 5)).doc("The lowest delivery limit that a group may set."),
+    row("group.share.max.delivery.count.limit", Kind::Int, "10").valid(Validator::Between(5, 25)).doc("The highest delivery limit that a group may set."),
     row("group.share.min.heartbeat.interval.ms", Kind::Int, "5000").valid(ONE).doc("The shortest heartbeat interval that a group may set."),
     row("group.share.max.heartbeat.interval.ms", Kind::Int, "15000").valid(ONE).doc("The longest heartbeat interval that a group may set."),
-    row("group.share.min.partition.max.record.locks", Kind::Int, "100").valid(Valid::Between(100, 2000)).doc("The lowest record lock limit that a group may set."),
-    row("group.share.max.partition.max.record.locks", Kind::Int, "4000").valid(Valid::Between(2000, 10_000)).doc("The highest record lock limit that a group may set."),
-    row("group.share.min.record.lock.duration.ms", Kind::Int, "15000").valid(Valid::Between(1000, 30_000)).doc("The shortest lock that a group may set."),
-    row("group.share.max.record.lock.duration.ms", Kind::Int, "60000").valid(Valid::Between(30_000, 3_600_000)).doc("The longest lock that a group may set."),
+    row("group.share.min.partition.max.record.locks", Kind::Int, "100").valid(Validator::Between(100, 2000)).doc("The lowest record lock limit that a group may set."),
+    row("group.share.max.partition.max.record.locks", Kind::Int, "4000").valid(Validator::Between(2000, 10_000)).doc("The highest record lock limit that a group may set."),
+    row("group.share.min.record.lock.duration.ms", Kind::Int, "15000").valid(Validator::Between(1000, 30_000)).doc("The shortest lock that a group may set."),
+    row("group.share.max.record.lock.duration.ms", Kind::Int, "60000").valid(Validator::Between(30_000, 3_600_000)).doc("The longest lock that a group may set."),
     row("group.share.min.session.timeout.ms", Kind::Int, "45000").valid(ONE).doc("The shortest session timeout that a group may set."),
     row("group.share.max.session.timeout.ms", Kind::Int, "60000").valid(ONE).doc("The longest session timeout that a group may set."),
     row("group.streams.min.assignment.interval.ms", Kind::Int, "0").valid(ZERO).doc("The shortest assignment interval that a group may set."),

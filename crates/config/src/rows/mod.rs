@@ -2,9 +2,9 @@
 
 pub mod broker;
 pub mod client_metrics;
+pub mod compat;
 pub mod defaults;
 pub mod group;
 pub mod group_coordinator;
-pub mod known;
 pub mod security;
 pub mod topic;

@@ -1,19 +1,20 @@
 //! The settings of TLS, SASL and authorization. They are read at startup; the files that they name are reloaded.
 
 use super::broker::{row, unset};
-use crate::setting::{Kind, Setting, Valid};
+use crate::setting::{Kind, Setting, Validator};
 use crate::table::settings;
 
 pub(crate) const MECHANISMS: &[&str] = &["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER"];
-const PASSWORD_MECHANISMS: Valid = Valid::OneOf(&["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"]);
-const STORE_TYPES: Valid = Valid::OneOf(&["PEM", "JKS", "PKCS12", "pem", "jks", "pkcs12"]);
+const PASSWORD_MECHANISMS: Validator =
+    Validator::OneOf(&["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"]);
+const STORE_TYPES: Validator = Validator::OneOf(&["PEM", "JKS", "PKCS12", "pem", "jks", "pkcs12"]);
 
 settings! {
     /// Security settings of the whole broker.
     pub struct SecurityConfig {
         /// `org.apache.kafka.metadata.authorizer.StandardAuthorizer` enables ACLs.
         authorizer: String = row("authorizer.class.name", Kind::String, "")
-            .valid(Valid::OneOf(&["org.apache.kafka.metadata.authorizer.StandardAuthorizer", ""]));
+            .valid(Validator::OneOf(&["org.apache.kafka.metadata.authorizer.StandardAuthorizer", ""]));
         /// Principals that ACLs do not apply to, separated by semicolons: `User:admin;User:CN=broker`.
         super_users: String = row("super.users", Kind::String, "");
         /// Listeners whose clients are all super users, and exempt from quotas. Each must
@@ -30,10 +31,10 @@ settings! {
             unset("sasl.mechanism.controller.protocol", Kind::String).valid(PASSWORD_MECHANISMS);
         /// The delay before a failed SASL login is reported and its connection is closed.
         failed_login_delay_ms: i32 = row("connection.failed.authentication.delay.ms", Kind::Int, "100")
-            .valid(Valid::AtLeast(0));
+            .valid(Validator::AtLeast(0));
         /// The time in which a new connection must complete TLS and SASL.
         login_timeout_ms: i32 =
-            row("klamm.login.timeout.ms", Kind::Int, "10000").valid(Valid::AtLeast(100));
+            row("klamm.login.timeout.ms", Kind::Int, "10000").valid(Validator::AtLeast(100));
         /// A file with the stage of an online migration of the internal listeners from plaintext
         /// to TLS: `accept`, `connect` or `require`. It is reloaded every second.
         migration_file: Option<String> = unset("klamm.ssl.migration.file", Kind::String);
@@ -64,25 +65,25 @@ settings! {
         /// Whether clients present a certificate. As in Kafka, a `SASL_SSL` listener uses only
         /// the value with its `listener.name.NAME.` prefix.
         client_auth: String = row("ssl.client.auth", Kind::String, "none")
-            .valid(Valid::OneOf(&["none", "requested", "required"]));
+            .valid(Validator::OneOf(&["none", "requested", "required"]));
         /// Maps a certificate's subject to a user name: a list of `RULE:pattern/replacement/[LU]`
         /// and `DEFAULT`, which keeps the subject. Patterns are in Java's dialect.
         principal_mapping_rules: String = row("ssl.principal.mapping.rules", Kind::String, "DEFAULT");
         /// The enabled TLS versions.
         enabled_protocols: String = row("ssl.enabled.protocols", Kind::List, "TLSv1.2,TLSv1.3")
-            .valid(Valid::ListOf(&["TLSv1.2", "TLSv1.3"]));
+            .valid(Validator::ListOf(&["TLSv1.2", "TLSv1.3"]));
         /// The enabled cipher suites. Empty enables those with AES-GCM or ChaCha20 and forward secrecy.
         cipher_suites: String = row("ssl.cipher.suites", Kind::List, "");
         /// Empty disables the host name check when this broker connects to others.
         endpoint_identification: String =
             row("ssl.endpoint.identification.algorithm", Kind::String, "https")
-                .valid(Valid::OneOf(&["https", "HTTPS", ""]));
+                .valid(Validator::OneOf(&["https", "HTTPS", ""]));
         /// The mechanisms that a SASL listener offers.
         mechanisms: String =
-            row("sasl.enabled.mechanisms", Kind::List, "").valid(Valid::ListOf(MECHANISMS));
+            row("sasl.enabled.mechanisms", Kind::List, "").valid(Validator::ListOf(MECHANISMS));
         /// The time after which a SASL client must re-authenticate (KIP-368); 0 means never.
         /// An OAUTHBEARER session also ends when its token expires.
-        max_reauth_ms: i64 = row("connections.max.reauth.ms", Kind::Long, "0").valid(Valid::AtLeast(0));
+        max_reauth_ms: i64 = row("connections.max.reauth.ms", Kind::Long, "0").valid(Validator::AtLeast(0));
         /// The `https:`, `http:` or `file:` URL of the keys that sign tokens. Required for OAUTHBEARER.
         jwks_url: Option<String> = unset("sasl.oauthbearer.jwks.endpoint.url", Kind::String);
         /// A PEM file with the CAs to trust for the JWKS endpoint, instead of the system's.
@@ -90,22 +91,22 @@ settings! {
         /// How often the signing keys are fetched. An unknown key id also causes a fetch, at most
         /// once per second.
         jwks_refresh_ms: i64 = row("sasl.oauthbearer.jwks.endpoint.refresh.ms", Kind::Long, "3600000")
-            .valid(Valid::AtLeast(1000));
+            .valid(Validator::AtLeast(1000));
         /// The `iss` claim that tokens must have. Required for OAUTHBEARER.
         expected_issuer: Option<String> =
-            unset("sasl.oauthbearer.expected.issuer", Kind::String).valid(Valid::NonEmpty);
+            unset("sasl.oauthbearer.expected.issuer", Kind::String).valid(Validator::NonEmpty);
         /// A token's `aud` claim must contain one of these. Required for OAUTHBEARER.
         expected_audience: Option<String> =
-            unset("sasl.oauthbearer.expected.audience", Kind::List).valid(Valid::NonEmpty);
+            unset("sasl.oauthbearer.expected.audience", Kind::List).valid(Validator::NonEmpty);
         /// Whether tokens need an `aud` claim. If `false`, `sasl.oauthbearer.expected.audience` is optional, and every
         /// token of the issuer without that claim is accepted.
         requires_audience: bool = row("klamm.sasl.oauthbearer.audience.required", Kind::Boolean, "true");
         /// The claim that holds the user name.
         subject_claim: String =
-            row("sasl.oauthbearer.sub.claim.name", Kind::String, "sub").valid(Valid::NonEmpty);
+            row("sasl.oauthbearer.sub.claim.name", Kind::String, "sub").valid(Validator::NonEmpty);
         /// The tolerated difference between the clocks of broker and identity provider.
         clock_skew_seconds: i32 =
-            row("sasl.oauthbearer.clock.skew.seconds", Kind::Int, "30").valid(Valid::AtLeast(0));
+            row("sasl.oauthbearer.clock.skew.seconds", Kind::Int, "30").valid(Validator::AtLeast(0));
     }
 }
 
@@ -113,11 +114,11 @@ settings! {
 #[rustfmt::skip]
 const OTHERS: &[Setting] = &[
     unset("sasl.jaas.config", Kind::Password).doc("Static users, as `user_NAME=\"password\"`, and this broker's own `username` and `password`. Set it for one mechanism as `listener.name.NAME.MECHANISM.sasl.jaas.config`."),
-    unset("sasl.server.callback.handler.class", Kind::Class).doc("Only Kafka's JWT validator can be named. Tokens are always validated.").valid(Valid::OneOf(&["org.apache.kafka.common.security.oauthbearer.OAuthBearerValidatorCallbackHandler"])),
+    unset("sasl.server.callback.handler.class", Kind::Class).doc("Only Kafka's JWT validator can be named. Tokens are always validated.").valid(Validator::OneOf(&["org.apache.kafka.common.security.oauthbearer.OAuthBearerValidatorCallbackHandler"])),
     row("ssl.keystore.type", Kind::String, "PEM").valid(STORE_TYPES).doc("The format is detected from the content. JKS is refused with the command that converts it."),
     row("ssl.truststore.type", Kind::String, "PEM").valid(STORE_TYPES).doc("As `ssl.keystore.type`."),
-    unset("ssl.key.password", Kind::Password).doc("The password of the private key.").inert("a PEM key must be unencrypted, and a PKCS #12 key has the password of its keystore"),
-    row("ssl.protocol", Kind::String, "TLSv1.3").doc("The protocol of Java's TLS context.").inert("ssl.enabled.protocols selects the TLS versions"),
+    unset("ssl.key.password", Kind::Password).doc("The password of the private key.").ignored("a PEM key must be unencrypted, and a PKCS #12 key has the password of its keystore"),
+    row("ssl.protocol", Kind::String, "TLSv1.3").doc("The protocol of Java's TLS context.").ignored("ssl.enabled.protocols selects the TLS versions"),
 ];
 
 pub(crate) fn listener_rows() -> impl Iterator<Item = &'static Setting> {

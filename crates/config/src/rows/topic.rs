@@ -3,7 +3,7 @@
 use crate::Properties;
 use crate::error::ConfigError;
 use crate::rows::broker::BrokerConfig;
-use crate::setting::{Alias, Kind, Setting, Valid};
+use crate::setting::{Alias, Kind, Setting, Validator};
 use crate::table::settings;
 use crate::value::{CleanupPolicy, Compression, Durability, ThrottledReplicas, TimestampType};
 
@@ -14,7 +14,7 @@ const fn row(key: &'static str, kind: Kind, default: &'static str) -> Setting {
     Setting::new(key, kind, Some(default)).cluster_wide()
 }
 
-const fn same(key: &'static str) -> Alias {
+const fn alias(key: &'static str) -> Alias {
     Alias { key, scale: 1 }
 }
 
@@ -24,83 +24,83 @@ settings! {
         /// The retention policy: `delete` removes old segments by age and size, and `compact` keeps
         /// the latest record of each key. Both can be combined. An empty list keeps everything.
         cleanup_policy: CleanupPolicy = row("cleanup.policy", Kind::List, "delete")
-            .valid(Valid::ListOf(&["compact", "delete"]))
-            .aliases(&[same("log.cleanup.policy")]);
+            .valid(Validator::ListOf(&["compact", "delete"]))
+            .aliases(&[alias("log.cleanup.policy")]);
         /// The compression codec for stored batches. `producer` keeps them as sent. With any other
         /// value, the broker recompresses batches that use a different codec, which costs CPU.
         compression_type: Compression = row("compression.type", Kind::String, "producer")
-            .valid(Valid::OneOf(&["uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"]))
-            .aliases(&[same("compression.type")]);
+            .valid(Validator::OneOf(&["uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"]))
+            .aliases(&[alias("compression.type")]);
         /// The level of gzip, if the broker compresses; `-1` leaves the choice to the codec.
         compression_gzip_level: i32 = row("compression.gzip.level", Kind::Int, "-1")
-            .valid(Valid::BetweenOr(1, 9, -1))
-            .aliases(&[same("compression.gzip.level")]);
+            .valid(Validator::BetweenOr(1, 9, -1))
+            .aliases(&[alias("compression.gzip.level")]);
         /// The level of LZ4, if the broker compresses.
         compression_lz4_level: i32 = row("compression.lz4.level", Kind::Int, "9")
-            .valid(Valid::Between(1, 17))
-            .aliases(&[same("compression.lz4.level")])
-            .inert("the encoder has one level");
+            .valid(Validator::Between(1, 17))
+            .aliases(&[alias("compression.lz4.level")])
+            .ignored("the encoder has one level");
         /// The level of Zstandard, if the broker compresses.
         compression_zstd_level: i32 = row("compression.zstd.level", Kind::Int, "3")
-            .valid(Valid::Between(-131_072, 22))
-            .aliases(&[same("compression.zstd.level")]);
+            .valid(Validator::Between(-131_072, 22))
+            .aliases(&[alias("compression.zstd.level")]);
         /// How long a tombstone is retained after compaction, so that a consumer that started
         /// earlier still sees the deletion.
         delete_retention_ms: i64 = row("delete.retention.ms", Kind::Long, "86400000")
-            .valid(Valid::AtLeast(0))
-            .aliases(&[same("log.cleaner.delete.retention.ms")]);
+            .valid(Validator::AtLeast(0))
+            .aliases(&[alias("log.cleaner.delete.retention.ms")]);
         /// How long the files of a deleted segment stay on disk, so that reads in progress can
         /// finish.
         file_delete_delay_ms: i64 = row("file.delete.delay.ms", Kind::Long, "60000")
-            .valid(Valid::AtLeast(0))
-            .aliases(&[same("log.segment.delete.delay.ms")]);
+            .valid(Validator::AtLeast(0))
+            .aliases(&[alias("log.segment.delete.delay.ms")]);
         /// Sync a partition to disk after this many records. Prefer `klamm.durability`, which syncs
         /// before it acknowledges.
         flush_messages: i64 = row("flush.messages", Kind::Long, "9223372036854775807")
-            .valid(Valid::AtLeast(1))
-            .aliases(&[same("log.flush.interval.messages")]);
+            .valid(Validator::AtLeast(1))
+            .aliases(&[alias("log.flush.interval.messages")]);
         /// Sync a partition to disk when a record has waited this long. `klamm.flush.interval.ms` is an
         /// upper bound for all partitions.
         flush_ms: i64 = row("flush.ms", Kind::Long, "9223372036854775807")
-            .valid(Valid::AtLeast(0))
-            .aliases(&[same("log.flush.interval.ms"), same("log.flush.scheduler.interval.ms")]);
+            .valid(Validator::AtLeast(0))
+            .aliases(&[alias("log.flush.interval.ms"), alias("log.flush.scheduler.interval.ms")]);
         /// The follower replicas, as `partition:broker`, that are limited by
         /// `follower.replication.throttled.rate` while out of sync; `*` means all.
         follower_throttled_replicas: ThrottledReplicas =
             row("follower.replication.throttled.replicas", Kind::List, "")
-                .valid(Valid::ThrottledReplicas);
+                .valid(Validator::ThrottledReplicas);
         /// The maximum bytes of log between two entries of the offset index.
         index_interval_bytes: i32 = row("index.interval.bytes", Kind::Int, "4096")
-            .valid(Valid::AtLeast(0))
-            .aliases(&[same("log.index.interval.bytes")]);
+            .valid(Validator::AtLeast(0))
+            .aliases(&[alias("log.index.interval.bytes")]);
         /// When a write is acknowledged. `fsync`: after `min.insync.replicas` replicas have flushed
         /// it to disk. `replicated`: after the in-sync replicas have it in memory. `auto`: `fsync`
         /// for topics with one replica, otherwise `replicated`.
         durability: Option<Durability> = row("klamm.durability", Kind::String, "auto")
-            .valid(Valid::OneOf(&["auto", "fsync", "replicated"]))
-            .aliases(&[same("klamm.durability")]);
+            .valid(Validator::OneOf(&["auto", "fsync", "replicated"]))
+            .aliases(&[alias("klamm.durability")]);
         /// The age at which a segment of a tiered topic is rolled and uploaded. This bounds the
         /// data lost if all disks fail, apart from any delay set by `remote.copy.lag.*`.
         remote_copy_max_lag_ms: i64 = row("klamm.remote.copy.max.lag.ms", Kind::Long, "3600000")
-            .valid(Valid::AtLeast(1))
-            .aliases(&[same("klamm.remote.copy.max.lag.ms")]);
+            .valid(Validator::AtLeast(1))
+            .aliases(&[alias("klamm.remote.copy.max.lag.ms")]);
         /// As `klamm.schema.value.subject`, for keys. Empty means `TOPIC-key`.
         schema_key_subject: String = row("klamm.schema.key.subject", Kind::String, "");
         /// As `klamm.schema.value.validation`, for keys.
         schema_key_validation: String = row("klamm.schema.key.validation", Kind::String, "none")
-            .valid(Valid::OneOf(&["none", "id", "full", "json"]));
+            .valid(Validator::OneOf(&["none", "id", "full", "json"]));
         /// `enforce` rejects a batch with an invalid record. `audit` stores it and counts the
         /// violation.
         schema_validation_mode: String =
             row("klamm.schema.validation.mode", Kind::String, "enforce")
-                .valid(Valid::OneOf(&["enforce", "audit"]));
+                .valid(Validator::OneOf(&["enforce", "audit"]));
         /// The subject that values are validated against, or a prefix followed by `*`. Empty means
         /// `TOPIC-value`.
         schema_value_subject: String = row("klamm.schema.value.subject", Kind::String, "");
         /// How values are validated. `id`: the schema id belongs to the subject. `full`: the payload
         /// also matches that schema. `json`: plain JSON matches the subject's latest version.
         schema_value_validation: String = row("klamm.schema.value.validation", Kind::String, "none")
-            .valid(Valid::OneOf(&["none", "id", "full", "json"]));
+            .valid(Validator::OneOf(&["none", "id", "full", "json"]));
         /// Whether the broker decompresses each produced batch and validates its records. Turning it off saves CPU, but
         /// a faulty producer can then store a batch that blocks consumers.
         validate_compressed: bool = row("klamm.validate.compressed", Kind::Boolean, "true");
@@ -108,75 +108,75 @@ settings! {
         /// limited by `leader.replication.throttled.rate`; `*` means all.
         leader_throttled_replicas: ThrottledReplicas =
             row("leader.replication.throttled.replicas", Kind::List, "")
-                .valid(Valid::ThrottledReplicas);
+                .valid(Validator::ThrottledReplicas);
         /// The local size of a tiered partition above which uploaded segments are deleted from
         /// disk; `-2` uses `retention.bytes`, `-1` means no limit.
         local_retention_bytes: i64 = row("local.retention.bytes", Kind::Long, "-2")
-            .valid(Valid::AtLeast(-2))
-            .aliases(&[same("log.local.retention.bytes")]);
+            .valid(Validator::AtLeast(-2))
+            .aliases(&[alias("log.local.retention.bytes")]);
         /// How long records of a tiered topic are kept on local disk. Only uploaded segments are
         /// deleted. `-2` uses `retention.ms`, `-1` means no limit.
         local_retention_ms: i64 = row("local.retention.ms", Kind::Long, "-2")
-            .valid(Valid::AtLeast(-2))
-            .aliases(&[same("log.local.retention.ms")]);
+            .valid(Validator::AtLeast(-2))
+            .aliases(&[alias("log.local.retention.ms")]);
         /// The maximum size of a record batch, after compression by the producer.
         max_message_bytes: i32 = row("max.message.bytes", Kind::Int, "1048588")
-            .valid(Valid::AtLeast(0))
-            .aliases(&[same("message.max.bytes")]);
+            .valid(Validator::AtLeast(0))
+            .aliases(&[alias("message.max.bytes")]);
         /// The maximum decompressed size of one record in a compressed batch; larger records are
         /// rejected. Any value below the default makes the broker decompress every compressed
         /// batch.
         max_decompressed_message_bytes: i32 =
             row("max.decompressed.message.bytes", Kind::Int, "2147483639")
-                .valid(Valid::Between(1, 2_147_483_639))
-                .aliases(&[same("max.decompressed.message.bytes")]);
+                .valid(Validator::Between(1, 2_147_483_639))
+                .aliases(&[alias("max.decompressed.message.bytes")]);
         /// The maximum time a record stays uncompacted, regardless of `min.cleanable.dirty.ratio`.
         max_compaction_lag_ms: i64 =
             row("max.compaction.lag.ms", Kind::Long, "9223372036854775807")
-                .valid(Valid::AtLeast(1))
-                .aliases(&[same("log.cleaner.max.compaction.lag.ms")]);
+                .valid(Validator::AtLeast(1))
+                .aliases(&[alias("log.cleaner.max.compaction.lag.ms")]);
         /// How far a record's timestamp may be ahead of the broker's clock.
         message_timestamp_after_max_ms: i64 =
             row("message.timestamp.after.max.ms", Kind::Long, "3600000")
-                .valid(Valid::AtLeast(0))
-                .aliases(&[same("log.message.timestamp.after.max.ms")]);
+                .valid(Validator::AtLeast(0))
+                .aliases(&[alias("log.message.timestamp.after.max.ms")]);
         /// How far a record's timestamp may be behind the broker's clock.
         message_timestamp_before_max_ms: i64 =
             row("message.timestamp.before.max.ms", Kind::Long, "9223372036854775807")
-                .valid(Valid::AtLeast(0))
-                .aliases(&[same("log.message.timestamp.before.max.ms")]);
+                .valid(Validator::AtLeast(0))
+                .aliases(&[alias("log.message.timestamp.before.max.ms")]);
         /// Whether record timestamps are set by the producer (`CreateTime`) or the broker
         /// (`LogAppendTime`).
         message_timestamp_type: TimestampType =
             row("message.timestamp.type", Kind::String, "CreateTime")
-                .valid(Valid::OneOf(&["CreateTime", "LogAppendTime"]))
-                .aliases(&[same("log.message.timestamp.type")]);
+                .valid(Validator::OneOf(&["CreateTime", "LogAppendTime"]))
+                .aliases(&[alias("log.message.timestamp.type")]);
         /// The minimum ratio of uncompacted (dirty) bytes to total bytes for a log to be compacted.
         min_cleanable_dirty_ratio: f64 = row("min.cleanable.dirty.ratio", Kind::Double, "0.5")
-            .valid(Valid::Fraction(0.0, 1.0))
-            .aliases(&[same("log.cleaner.min.cleanable.ratio")]);
+            .valid(Validator::Fraction(0.0, 1.0))
+            .aliases(&[alias("log.cleaner.min.cleanable.ratio")]);
         /// A record stays uncompacted for at least this long.
         min_compaction_lag_ms: i64 = row("min.compaction.lag.ms", Kind::Long, "0")
-            .valid(Valid::AtLeast(0))
-            .aliases(&[same("log.cleaner.min.compaction.lag.ms")]);
+            .valid(Validator::AtLeast(0))
+            .aliases(&[alias("log.cleaner.min.compaction.lag.ms")]);
         /// The minimum number of in-sync replicas for a write with `acks=all` to succeed.
         min_insync_replicas: i32 = row("min.insync.replicas", Kind::Int, "1")
-            .valid(Valid::AtLeast(1))
-            .aliases(&[same("min.insync.replicas")]);
+            .valid(Validator::AtLeast(1))
+            .aliases(&[alias("min.insync.replicas")]);
         /// Whether a new segment's file is allocated at its full size.
         preallocate: bool = row("preallocate", Kind::Boolean, "false")
-            .aliases(&[same("log.preallocate")])
-            .inert("segments grow as they are written");
+            .aliases(&[alias("log.preallocate")])
+            .ignored("segments grow as they are written");
         /// A closed segment is uploaded once this many bytes follow it, or earlier if
         /// `remote.copy.lag.ms` is reached; 0 means immediately, `-1` uses `local.retention.bytes`.
         remote_copy_lag_bytes: i64 = row("remote.copy.lag.bytes", Kind::Long, "-1")
-            .valid(Valid::AtLeast(-1))
-            .aliases(&[same("log.remote.copy.lag.bytes")]);
+            .valid(Validator::AtLeast(-1))
+            .aliases(&[alias("log.remote.copy.lag.bytes")]);
         /// A closed segment is uploaded once its last record is this old, or earlier if
         /// `remote.copy.lag.bytes` is reached; 0 means immediately, `-1` uses `local.retention.ms`.
         remote_copy_lag_ms: i64 = row("remote.copy.lag.ms", Kind::Long, "0")
-            .valid(Valid::AtLeast(-1))
-            .aliases(&[same("log.remote.copy.lag.ms")]);
+            .valid(Validator::AtLeast(-1))
+            .aliases(&[alias("log.remote.copy.lag.ms")]);
         /// Stops uploading segments. Segments already in the bucket stay readable.
         remote_log_copy_disable: bool = row("remote.log.copy.disable", Kind::Boolean, "false");
         /// Whether remote data is deleted when `remote.storage.enable` is turned off. Otherwise it
@@ -186,39 +186,39 @@ settings! {
         /// Enables tiered storage: closed segments are uploaded to `klamm.tier.bucket`, and local
         /// copies expire by `local.retention.ms` and `local.retention.bytes`.
         remote_storage_enable: bool = row("remote.storage.enable", Kind::Boolean, "false")
-            .aliases(&[same("klamm.remote.storage.enable")]);
+            .aliases(&[alias("klamm.remote.storage.enable")]);
         /// The size of a partition above which its oldest segments are dropped; a negative value means no limit.
         retention_bytes: i64 = row("retention.bytes", Kind::Long, "-1")
-            .aliases(&[same("log.retention.bytes")]);
+            .aliases(&[alias("log.retention.bytes")]);
         /// How long a record is kept before its segment may be deleted; `-1` means no limit.
         retention_ms: i64 = row("retention.ms", Kind::Long, "604800000")
-            .valid(Valid::AtLeast(-1))
+            .valid(Validator::AtLeast(-1))
             .aliases(&[
-                same("log.retention.ms"),
+                alias("log.retention.ms"),
                 Alias { key: "log.retention.minutes", scale: MINUTE_MS },
                 Alias { key: "log.retention.hours", scale: HOUR_MS },
             ]);
         /// The maximum size of a segment before a new one is rolled.
         segment_bytes: i32 = row("segment.bytes", Kind::Int, "1073741824")
-            .valid(Valid::AtLeast(1 << 20))
-            .aliases(&[same("log.segment.bytes")]);
+            .valid(Validator::AtLeast(1 << 20))
+            .aliases(&[alias("log.segment.bytes")]);
         /// The size at which an index is full and its segment is closed.
         segment_index_bytes: i32 = row("segment.index.bytes", Kind::Int, "10485760")
-            .valid(Valid::AtLeast(4))
-            .aliases(&[same("log.index.size.max.bytes")]);
+            .valid(Validator::AtLeast(4))
+            .aliases(&[alias("log.index.size.max.bytes")]);
         /// The maximum random jitter subtracted from `segment.ms`, so that partitions do not all
         /// roll at once.
         segment_jitter_ms: i64 = row("segment.jitter.ms", Kind::Long, "0")
-            .valid(Valid::AtLeast(0))
+            .valid(Validator::AtLeast(0))
             .aliases(&[
-                same("log.roll.jitter.ms"),
+                alias("log.roll.jitter.ms"),
                 Alias { key: "log.roll.jitter.hours", scale: HOUR_MS },
             ]);
         /// The age at which a segment is rolled even if it is not full, so that retention can
         /// delete it.
         segment_ms: i64 = row("segment.ms", Kind::Long, "604800000")
-            .valid(Valid::AtLeast(1))
-            .aliases(&[same("log.roll.ms"), Alias { key: "log.roll.hours", scale: HOUR_MS }]);
+            .valid(Validator::AtLeast(1))
+            .aliases(&[alias("log.roll.ms"), Alias { key: "log.roll.hours", scale: HOUR_MS }]);
         /// Whether share groups may use this topic as a dead-letter queue.
         dead_letter_enable: bool =
             row("errors.deadletterqueue.group.enable", Kind::Boolean, "false");
@@ -226,14 +226,14 @@ settings! {
         /// records.
         unclean_leader_election_enable: bool =
             row("unclean.leader.election.enable", Kind::Boolean, "false")
-                .aliases(&[same("unclean.leader.election.enable")])
-                .inert("unclean elections are manual: `klamm topic elect-leaders --unclean`");
+                .aliases(&[alias("unclean.leader.election.enable")])
+                .ignored("unclean elections are manual: `klamm topic elect-leaders --unclean`");
     }
 }
 
 /// Topic settings that nothing reads yet.
-pub const KNOWN: &[Setting] = &[row("message.downconversion.enable", Kind::Boolean, "true")
-    .inert("older record formats are not supported, as in Kafka 4")
+pub const IGNORED: &[Setting] = &[row("message.downconversion.enable", Kind::Boolean, "true")
+    .ignored("older record formats are not supported, as in Kafka 4")
     .doc("Accepted for compatibility with tools that still send it.")];
 
 impl TopicConfig {
@@ -288,16 +288,16 @@ impl TopicConfig {
                 "set klamm.tier.bucket",
             );
         }
-        for (name, whole, local) in [
+        for (name, total, local) in [
             ("retention.bytes", self.retention_bytes, self.local_retention_bytes),
             ("retention.ms", self.retention_ms, self.local_retention_ms),
         ] {
             // Below 0 are no limit, and that of the whole log.
-            if whole >= 0 && (local == -1 || local > whole) {
+            if total >= 0 && (local == -1 || local > total) {
                 return conflict(
                     &format!("local.{name}"),
                     local.to_string(),
-                    format!("{name} = {whole}"),
+                    format!("{name} = {total}"),
                     "local retention must not exceed total retention",
                 );
             }
@@ -308,7 +308,7 @@ impl TopicConfig {
 
 /// Every topic setting.
 pub fn rows() -> impl Iterator<Item = &'static Setting> {
-    TopicConfig::ROWS.iter().chain(KNOWN)
+    TopicConfig::ROWS.iter().chain(IGNORED)
 }
 
 /// The row of a topic setting.
@@ -322,14 +322,14 @@ pub fn find(key: &str) -> Result<&'static Setting, ConfigError> {
 pub fn validate_topic_config(config: &Properties) -> Result<(), ConfigError> {
     config.iter().try_for_each(|(key, value)| find(key)?.check(value))?;
     let number = |key: &str| config.get(key).and_then(|value| value.trim().parse::<i64>().ok());
-    if let (Some(least), Some(most)) =
+    if let (Some(min), Some(max)) =
         (number("min.compaction.lag.ms"), number("max.compaction.lag.ms"))
-        && least > most
+        && min > max
     {
         return Err(ConfigError::Conflict {
             key: "min.compaction.lag.ms".to_owned(),
-            value: least.to_string(),
-            other: format!("max.compaction.lag.ms = {most}"),
+            value: min.to_string(),
+            other: format!("max.compaction.lag.ms = {max}"),
             hint: "the minimum must not exceed the maximum".to_owned(),
         });
     }

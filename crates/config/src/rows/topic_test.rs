@@ -8,7 +8,7 @@ fn check(key: &str, value: &str) -> Result<(), String> {
 }
 
 #[test]
-fn good_values_are_accepted() {
+fn valid_values_are_accepted() {
     for (key, value) in [
         ("cleanup.policy", "compact"),
         ("cleanup.policy", "delete, compact"),
@@ -34,7 +34,7 @@ fn good_values_are_accepted() {
 }
 
 #[test]
-fn bad_values_say_what_is_expected() {
+fn errors_for_invalid_values_describe_the_valid_ones() {
     for (key, value, expected) in [
         (
             "cleanup.policy",
@@ -103,7 +103,7 @@ fn bad_values_say_what_is_expected() {
 }
 
 #[test]
-fn settings_that_contradict_each_other_are_refused() {
+fn conflicting_settings_are_rejected() {
     let config = Properties::from([
         ("min.compaction.lag.ms".to_owned(), "10".to_owned()),
         ("max.compaction.lag.ms".to_owned(), "5".to_owned()),
@@ -116,7 +116,7 @@ fn settings_that_contradict_each_other_are_refused() {
 }
 
 #[test]
-fn every_key_that_a_kafka_client_knows_is_known() {
+fn every_kafka_topic_config_key_is_recognized() {
     // `org.apache.kafka.common.config.TopicConfig` of Kafka 4.4.
     let keys = "segment.bytes segment.ms segment.jitter.ms segment.index.bytes flush.messages flush.ms \
         retention.bytes retention.ms remote.storage.enable local.retention.ms local.retention.bytes \
@@ -133,7 +133,7 @@ fn every_key_that_a_kafka_client_knows_is_known() {
 }
 
 #[test]
-fn every_row_is_sound() {
+fn every_row_is_valid() {
     let mut keys: Vec<_> = rows().map(|row| row.key).collect();
     keys.sort_unstable();
     assert!(keys.windows(2).all(|pair| pair[0] != pair[1]), "a key has one row");
@@ -170,14 +170,14 @@ fn durability_follows_the_replication_factor_unless_it_is_set() {
 }
 
 #[test]
-fn throttled_replicas_are_named_by_partition_and_broker() {
+fn throttled_replicas_match_by_partition_and_broker() {
     let settings = crate::Settings::resolve(Properties::new()).unwrap();
     let throttled = |value: &str| {
         let key = "follower.replication.throttled.replicas".to_owned();
         let config = settings.topic(&Properties::from([(key, value.to_owned())])).unwrap();
-        let of =
+        let is_throttled =
             |(partition, broker)| config.follower_throttled_replicas.contains(partition, broker);
-        [(0, 1), (1, 0), (12, 3)].map(of)
+        [(0, 1), (1, 0), (12, 3)].map(is_throttled)
     };
     assert_eq!(throttled(""), [false; 3]);
     assert_eq!(throttled("*"), [true; 3]);
@@ -198,8 +198,8 @@ fn values_are_accepted_and_described_as_in_kafka() {
         ("min.cleanable.dirty.ratio", "2.5e-4", "2.5E-4"),
     ] {
         assert_eq!(check(key, value), Ok(()));
-        let all = settings.describe_topic(&[(key.to_owned(), value.to_owned())].into());
-        let described = all.iter().find(|setting| setting.key == key).unwrap();
-        assert_eq!(described.value.as_deref(), Some(expected));
+        let descriptions = settings.describe_topic(&[(key.to_owned(), value.to_owned())].into());
+        let description = descriptions.iter().find(|setting| setting.key == key).unwrap();
+        assert_eq!(description.value.as_deref(), Some(expected));
     }
 }

@@ -7,24 +7,27 @@ use super::Facts;
 impl Facts {
     /// Notes what has come, and who has read, since `before`.
     pub fn compare(&mut self, before: &Self) {
-        let watched = self.taken.saturating_sub(before.taken).as_millis();
-        self.watched_ms = i64::try_from(watched).unwrap_or(i64::MAX);
+        let elapsed_ms = self.collected_tick.saturating_sub(before.collected_tick).as_millis();
+        self.watched_ms = i64::try_from(elapsed_ms).unwrap_or(i64::MAX);
         for (name, topic) in &mut self.topics {
-            for (index, found) in &mut topic.partitions {
-                let then = before.partition(name, *index).and_then(|it| it.end);
+            for (index, partition) in &mut topic.partitions {
+                let previous = before.partition(name, *index).and_then(|it| it.end);
                 // A topic that was made anew begins at 0.
-                found.came = found.end.zip(then).map(|(now, then)| (now - then).max(0));
+                partition.produced = partition
+                    .end
+                    .zip(previous)
+                    .map(|(current, previous)| (current - previous).max(0));
             }
         }
         for (name, group) in &mut self.groups {
-            let Some(then) = before.groups.get(name) else { continue };
-            group.had_members = !then.members.is_empty();
-            let committed = then.offsets.iter();
+            let Some(previous) = before.groups.get(name) else { continue };
+            group.had_members = !previous.members.is_empty();
+            let committed = previous.offsets.iter();
             let committed: BTreeMap<(&str, i32), i64> =
                 committed.map(|it| ((it.topic.as_str(), it.partition), it.committed)).collect();
             for offset in &mut group.offsets {
-                let then = committed.get(&(offset.topic.as_str(), offset.partition));
-                offset.moved = then.map(|then| offset.committed - then);
+                let previous = committed.get(&(offset.topic.as_str(), offset.partition));
+                offset.consumed = previous.map(|previous| offset.committed - previous);
             }
         }
     }
@@ -36,9 +39,9 @@ mod tests {
 
     use crate::facts::{Facts, GroupFacts, MemberFacts, OffsetFacts, PartitionFacts, TopicFacts};
 
-    fn look(seconds: u64, end: i64, committed: Option<i64>) -> Facts {
-        let found = PartitionFacts { end: Some(end), ..Default::default() };
-        let topic = TopicFacts { partitions: [(0, found)].into(), ..Default::default() };
+    fn sample(seconds: u64, end: i64, committed: Option<i64>) -> Facts {
+        let partition = PartitionFacts { end: Some(end), ..Default::default() };
+        let topic = TopicFacts { partitions: [(0, partition)].into(), ..Default::default() };
         let offset = |committed| OffsetFacts { topic: "t".into(), committed, ..Default::default() };
         let group = GroupFacts {
             members: vec![MemberFacts::default()],
@@ -46,7 +49,7 @@ mod tests {
             ..Default::default()
         };
         Facts {
-            taken: Duration::from_secs(seconds),
+            collected_tick: Duration::from_secs(seconds),
             topics: [("t".into(), topic)].into(),
             groups: [("g".into(), group)].into(),
             ..Default::default()
@@ -54,24 +57,27 @@ mod tests {
     }
 
     #[test]
-    fn growth_is_the_difference_of_two_looks() {
-        let mut now = look(12, 150, Some(120));
-        now.compare(&look(2, 100, Some(100)));
-        let came = now.partition("t", 0).unwrap().came;
-        assert_eq!((now.watched_ms, came, now.per_second(came)), (10_000, Some(50), Some(5.0)));
-        assert_eq!(now.groups["g"].offsets[0].moved, Some(20));
-        assert!(now.groups["g"].had_members);
-        assert_eq!(now.lag(&now.groups["g"].offsets[0]), 30);
+    fn growth_is_the_difference_between_two_samples() {
+        let mut facts = sample(12, 150, Some(120));
+        facts.compare(&sample(2, 100, Some(100)));
+        let produced = facts.partition("t", 0).unwrap().produced;
+        assert_eq!(
+            (facts.watched_ms, produced, facts.per_second(produced)),
+            (10_000, Some(50), Some(5.0))
+        );
+        assert_eq!(facts.groups["g"].offsets[0].consumed, Some(20));
+        assert!(facts.groups["g"].had_members);
+        assert_eq!(facts.lag(&facts.groups["g"].offsets[0]), 30);
     }
 
     #[test]
-    fn what_was_not_there_before_has_not_grown() {
-        let mut now = look(2, 5, Some(5));
-        now.compare(&look(1, 100, None));
-        assert_eq!(now.partition("t", 0).unwrap().came, Some(0), "the topic was made anew");
-        assert_eq!(now.groups["g"].offsets[0].moved, None);
-        now.compare(&Facts::default());
-        assert_eq!(now.partition("t", 0).unwrap().came, None);
-        assert_eq!(look(1, 1, None).per_second(Some(1)), None, "after a single look");
+    fn new_or_recreated_partitions_have_no_growth() {
+        let mut facts = sample(2, 5, Some(5));
+        facts.compare(&sample(1, 100, None));
+        assert_eq!(facts.partition("t", 0).unwrap().produced, Some(0), "the topic was made anew");
+        assert_eq!(facts.groups["g"].offsets[0].consumed, None);
+        facts.compare(&Facts::default());
+        assert_eq!(facts.partition("t", 0).unwrap().produced, None);
+        assert_eq!(sample(1, 1, None).per_second(Some(1)), None, "after a single look");
     }
 }

@@ -12,9 +12,9 @@ use world::World;
 use super::{BrokerFacts, Facts};
 
 /// The setting that says where a broker serves it.
-pub(super) const LISTENER: &str = "klamm.http.listener";
+pub(super) const HTTP_LISTENER_KEY: &str = "klamm.http.listener";
 /// How long a page may take.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 /// Answers tell the time in whole seconds: in the middle they are half a second late.
 const HALF_A_SECOND_MS: i64 = 500;
 
@@ -29,25 +29,25 @@ const STATE_MEMORY: [(&str, &str); 5] = [
 
 /// What was answered.
 #[derive(Debug, PartialEq)]
-pub struct Page {
+pub struct MetricsPage {
     /// The response body.
     pub text: String,
     /// How far the clock there is ahead of ours, if the answer says when it was given.
     pub clock_ahead_ms: Option<i64>,
 }
 
-impl Page {
+impl MetricsPage {
     /// Notes what only its page tells of a broker.
-    pub fn tell(&self, broker: &mut BrokerFacts) {
+    pub fn apply_to(&self, broker: &mut BrokerFacts) {
         broker.clock_ahead_ms = self.clock_ahead_ms;
         broker.old_clients = self.text.lines().filter_map(old_client).collect();
         let partition =
             |labels| Some(format!("{}-{}", label(labels, "topic")?, label(labels, "partition")?));
-        broker.offline_logs.extend(self.flagged("klamm_log_offline").filter_map(partition));
-        broker.damaged_logs.extend(self.flagged("klamm_log_damaged").filter_map(partition));
-        broker
-            .stray_logs
-            .extend(self.flagged("klamm_stray_logs").filter_map(|it| label(it, "directory")));
+        broker.offline_logs.extend(self.nonzero_labels("klamm_log_offline").filter_map(partition));
+        broker.damaged_logs.extend(self.nonzero_labels("klamm_log_damaged").filter_map(partition));
+        broker.stray_logs.extend(
+            self.nonzero_labels("klamm_stray_logs").filter_map(|it| label(it, "directory")),
+        );
         broker.open_files = self.gauge("klamm_process_open_fds");
         broker.open_files_max = self.gauge("klamm_process_max_fds");
         let usage = STATE_MEMORY.iter().filter_map(|(state, metric)| {
@@ -66,7 +66,7 @@ impl Page {
         broker.unauthenticated_listeners =
             open.filter_map(|(labels, _)| listener(labels)).collect();
         broker.failed_reloads =
-            self.flagged("klamm_security_reload_failed").filter_map(listener).collect();
+            self.nonzero_labels("klamm_security_reload_failed").filter_map(listener).collect();
         broker.certificates = self
             .samples("klamm_certificate_expiry_timestamp_seconds")
             .filter_map(|(labels, seconds)| {
@@ -76,7 +76,7 @@ impl Page {
     }
 
     /// The labels of each sample of `metric` that is not 0.
-    fn flagged<'a>(&'a self, metric: &'a str) -> impl Iterator<Item = &'a str> {
+    fn nonzero_labels<'a>(&'a self, metric: &'a str) -> impl Iterator<Item = &'a str> {
         self.samples(metric).filter(|(_, value)| *value != 0.0).map(|(labels, _)| labels)
     }
 
@@ -122,67 +122,76 @@ fn old_client(line: &str) -> Option<(String, String)> {
 ///
 /// # Errors
 /// What went wrong, for people.
-pub async fn metrics(world: &World, host: &str, port: u16) -> Result<Page, String> {
+pub async fn metrics(world: &World, host: &str, port: u16) -> Result<MetricsPage, String> {
     let before_ms = world.clock.wall_ms();
-    let answer = tokio::select! {
+    let response = tokio::select! {
         biased;
-        answer = ask(world, host, port) => answer.map_err(|error| error.to_string())?,
-        () = world.clock.sleep(PATIENCE) => {
-            return Err(format!("no response within {} s", PATIENCE.as_secs()));
+        response = get_metrics(world, host, port) => response.map_err(|error| error.to_string())?,
+        () = world.clock.sleep(TIMEOUT) => {
+            return Err(format!("no response within {} s", TIMEOUT.as_secs()));
         }
     };
-    let asked_ms = i64::midpoint(before_ms, world.clock.wall_ms());
-    read(answer, asked_ms)
+    let local_time_ms = i64::midpoint(before_ms, world.clock.wall_ms());
+    parse_response(response, local_time_ms)
 }
 
-async fn ask(world: &World, host: &str, port: u16) -> std::io::Result<Response<String>> {
+async fn get_metrics(world: &World, host: &str, port: u16) -> std::io::Result<Response<String>> {
     client::http::get(world.net.connect(host, port).await?, &format!("{host}:{port}"), "/metrics")
         .await
 }
 
-fn read(response: Response<String>, asked_ms: i64) -> Result<Page, String> {
+fn parse_response(response: Response<String>, local_time_ms: i64) -> Result<MetricsPage, String> {
     if response.status() != 200 {
         return Err(format!("unexpected status {}", response.status()));
     }
     let date = response.headers().get("date").and_then(|date| date.to_str().ok());
     let date = date.and_then(|date| jiff::fmt::rfc2822::parse(date).ok());
     let clock_ahead_ms =
-        date.map(|date| date.timestamp().as_millisecond() + HALF_A_SECOND_MS - asked_ms);
-    Ok(Page { text: response.into_body(), clock_ahead_ms })
+        date.map(|date| date.timestamp().as_millisecond() + HALF_A_SECOND_MS - local_time_ms);
+    Ok(MetricsPage { text: response.into_body(), clock_ahead_ms })
 }
 
 /// The pages of the brokers that serve them where this machine can ask, by broker. Notes what they tell.
-pub async fn pages(world: &World, facts: &mut Facts) -> BTreeMap<i32, String> {
-    let ways = facts.brokers.iter().filter(|(_, broker)| broker.is_serving).map(|(id, broker)| {
-        (*id, broker.settings.get(LISTENER).and_then(|listener| way(&broker.address, listener)))
-    });
-    let ask = async |(id, way): (i32, Option<(String, u16)>)| match way {
+pub async fn scrape_all(world: &World, facts: &mut Facts) -> BTreeMap<i32, String> {
+    let targets =
+        facts.brokers.iter().filter(|(_, broker)| broker.is_serving).map(|(id, broker)| {
+            (
+                *id,
+                broker
+                    .settings
+                    .get(HTTP_LISTENER_KEY)
+                    .and_then(|listener| metrics_address(&broker.address, listener)),
+            )
+        });
+    let scrape = async |(id, target): (i32, Option<(String, u16)>)| match target {
         Some((host, port)) => (id, metrics(world, &host, port).await),
-        None => (id, Err(format!("{LISTENER} is off or not reachable from this machine"))),
+        None => (id, Err(format!("{HTTP_LISTENER_KEY} is off or not reachable from this machine"))),
     };
     // All at once: where a firewall swallows the question, each takes as long as it may.
-    let answers = join_all(ways.map(ask)).await;
+    let responses = join_all(targets.map(scrape)).await;
     let mut pages = BTreeMap::new();
-    for (id, answer) in answers {
-        match answer {
+    for (id, response) in responses {
+        match response {
             Ok(page) => {
                 if let Some(broker) = facts.brokers.get_mut(&id) {
-                    page.tell(broker);
+                    page.apply_to(broker);
                 }
                 pages.insert(id, page.text);
             }
-            Err(why) => facts
-                .lack(&format!("metrics of broker {id} (damaged logs, open files, clock)"), &why),
+            Err(error) => facts.record_unknown(
+                &format!("metrics of broker {id} (damaged logs, open files, clock)"),
+                &error,
+            ),
         }
     }
     pages
 }
 
 /// How a broker at `address` that serves metrics on `listener` is reached, if others than itself may ask.
-fn way(address: &str, listener: &str) -> Option<(String, u16)> {
+fn metrics_address(address: &str, listener: &str) -> Option<(String, u16)> {
     let (host, _) = split_address(address).ok()?;
-    let (bound, port) = split_address(listener).ok()?;
-    (!is_loopback(bound) || is_loopback(host)).then(|| (host.to_owned(), port))
+    let (bind_host, port) = split_address(listener).ok()?;
+    (!is_loopback(bind_host) || is_loopback(host)).then(|| (host.to_owned(), port))
 }
 
 /// Whether only the same machine can reach `host`.
@@ -195,14 +204,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_answer_is_a_page_and_a_time() {
+    fn response_yields_the_page_and_the_clock_offset() {
         let dated = Response::builder().header("Date", "Thu, 01 Jan 1970 00:01:40 GMT");
-        let page = read(dated.body("klamm_topics 1".into()).unwrap(), 90_000).unwrap();
+        let page = parse_response(dated.body("klamm_topics 1".into()).unwrap(), 90_000).unwrap();
         assert_eq!(page.text, "klamm_topics 1");
         assert_eq!(page.clock_ahead_ms, Some(10_500));
-        assert_eq!(read(Response::default(), 0).unwrap().clock_ahead_ms, None);
+        assert_eq!(parse_response(Response::default(), 0).unwrap().clock_ahead_ms, None);
         let missing = Response::builder().status(404).body(String::new()).unwrap();
-        assert_eq!(read(missing, 0), Err("unexpected status 404 Not Found".into()));
+        assert_eq!(parse_response(missing, 0), Err("unexpected status 404 Not Found".into()));
     }
 
     #[test]
@@ -214,14 +223,15 @@ mod tests {
     }
 
     #[test]
-    fn who_serves_itself_alone_is_asked_only_from_the_same_machine() {
-        let way =
-            |address, listener| way(address, listener).map(|(host, port)| format!("{host}:{port}"));
-        assert_eq!(way("10.0.0.7:9092", "0.0.0.0:9644").as_deref(), Some("10.0.0.7:9644"));
-        assert_eq!(way("127.0.0.1:9094", "127.0.0.1:9646").as_deref(), Some("127.0.0.1:9646"));
-        assert_eq!(way("[fd00::7]:9092", "[::1]:9644"), None);
-        assert_eq!(way("10.0.0.7:9092", "127.0.0.1:9644"), None);
-        assert_eq!(way("10.0.0.7:9092", ""), None, "nobody serves them");
+    fn loopback_listener_is_scraped_only_from_the_same_host() {
+        let resolve = |address, listener| {
+            metrics_address(address, listener).map(|(host, port)| format!("{host}:{port}"))
+        };
+        assert_eq!(resolve("10.0.0.7:9092", "0.0.0.0:9644").as_deref(), Some("10.0.0.7:9644"));
+        assert_eq!(resolve("127.0.0.1:9094", "127.0.0.1:9646").as_deref(), Some("127.0.0.1:9646"));
+        assert_eq!(resolve("[fd00::7]:9092", "[::1]:9644"), None);
+        assert_eq!(resolve("10.0.0.7:9092", "127.0.0.1:9644"), None);
+        assert_eq!(resolve("10.0.0.7:9092", ""), None, "nobody serves them");
     }
 
     #[test]
@@ -233,7 +243,7 @@ klamm_stray_logs{directory="v-0.x-stray"} 1
 klamm_process_open_fds 9
 klamm_process_max_fds 1024"#;
         let mut broker = BrokerFacts::default();
-        Page { text: text.to_owned(), clock_ahead_ms: None }.tell(&mut broker);
+        MetricsPage { text: text.to_owned(), clock_ahead_ms: None }.apply_to(&mut broker);
         let logs =
             [broker.offline_logs, broker.damaged_logs, broker.stray_logs].map(Vec::from_iter);
         assert_eq!(logs, [["t-0"], ["u-7"], ["v-0.x-stray"]]);

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use client::admin::{MemberDescription, OffsetAt};
+use client::admin::{MemberDescription, OffsetSpec};
 use client::{Admin, Broker, Error, Isolation, PartitionMetadata, TopicPartition};
 use wire::ErrorCode;
 
@@ -18,18 +18,21 @@ use super::{
 ///
 /// # Errors
 /// When nobody says what there is.
-pub async fn load(admin: &Admin, groups_max: usize) -> Result<Facts, Error> {
+pub async fn load(admin: &Admin, max_groups: usize) -> Result<Facts, Error> {
     let metadata = admin.topics(None).await?;
     let clock = &admin.cluster().world().clock;
-    let broker = |(id, broker): (&i32, &Broker)| (*id, serving(broker));
+    let broker = |(id, broker): (&i32, &Broker)| (*id, serving_broker(broker));
     let topic = |(name, topic): (&String, &client::TopicMetadata)| {
-        let partitions = topic.partitions.iter().map(|(index, found)| (*index, partition(found)));
+        let partitions = topic
+            .partitions
+            .iter()
+            .map(|(index, partition_facts)| (*index, partition(partition_facts)));
         let (is_internal, partitions) = (topic.is_internal, partitions.collect());
         (name.clone(), TopicFacts { is_internal, partitions, config: BTreeMap::new() })
     };
     let mut facts = Facts {
-        at_ms: clock.wall_ms(),
-        taken: clock.tick(),
+        collected_at_ms: clock.wall_ms(),
+        collected_tick: clock.tick(),
         cluster_id: metadata.cluster_id.unwrap_or_default(),
         controller: metadata.controller,
         brokers: metadata.brokers.iter().map(broker).collect(),
@@ -38,13 +41,16 @@ pub async fn load(admin: &Admin, groups_max: usize) -> Result<Facts, Error> {
     };
     add_storage(admin, &mut facts).await;
     // Before the ends: what has been committed by then lies before them, unless records are lost.
-    add_groups(admin, groups_max, &mut facts).await;
-    add_offsets(admin, OffsetAt::Latest, &mut facts, |found, end| found.end = Some(end)).await;
+    add_groups(admin, max_groups, &mut facts).await;
+    add_offsets(admin, OffsetSpec::Latest, &mut facts, |partition_facts, end| {
+        partition_facts.end = Some(end)
+    })
+    .await;
     super::transactions::add_markers(admin, &mut facts).await;
     Ok(facts)
 }
 
-fn serving(broker: &Broker) -> BrokerFacts {
+fn serving_broker(broker: &Broker) -> BrokerFacts {
     BrokerFacts {
         address: format!("{}:{}", broker.host, broker.port),
         rack: broker.rack.clone(),
@@ -54,11 +60,11 @@ fn serving(broker: &Broker) -> BrokerFacts {
     }
 }
 
-fn partition(found: &PartitionMetadata) -> PartitionFacts {
+fn partition(metadata: &PartitionMetadata) -> PartitionFacts {
     PartitionFacts {
-        leader: found.leader,
-        replicas: found.replicas.clone(),
-        isr: found.isr.clone(),
+        leader: metadata.leader,
+        replicas: metadata.replicas.clone(),
+        isr: metadata.isr.clone(),
         ..PartitionFacts::default()
     }
 }
@@ -66,35 +72,37 @@ fn partition(found: &PartitionMetadata) -> PartitionFacts {
 /// Asks each leader for the offset at `at` of what it leads: one that does not answer hides no other.
 pub(super) async fn add_offsets(
     admin: &Admin,
-    at: OffsetAt,
+    spec: OffsetSpec,
     facts: &mut Facts,
-    put: impl Fn(&mut PartitionFacts, i64),
+    set: impl Fn(&mut PartitionFacts, i64),
 ) {
     let mut by_leader: BTreeMap<i32, BTreeSet<TopicPartition>> = BTreeMap::new();
-    for (topic, index, found) in facts.partitions() {
-        if let Some(leader) = found.leader {
+    for (topic, index, entry) in facts.partitions() {
+        if let Some(leader) = entry.leader {
             by_leader.entry(leader).or_default().insert(TopicPartition::new(topic, index));
         }
     }
-    for (leader, of) in by_leader {
-        match admin.list_offsets(at, &of, Isolation::Uncommitted).await {
+    for (leader, partitions) in by_leader {
+        match admin.list_offsets(spec, &partitions, Isolation::Uncommitted).await {
             Ok(offsets) => {
-                for (partition, found) in offsets {
+                for (partition, entry) in offsets {
                     let topic = facts.topics.get_mut(&partition.topic);
-                    let known = topic.and_then(|it| it.partitions.get_mut(&partition.partition));
-                    if let Some(known) = known {
-                        put(known, found.offset);
+                    let partition_facts =
+                        topic.and_then(|it| it.partitions.get_mut(&partition.partition));
+                    if let Some(partition_facts) = partition_facts {
+                        set(partition_facts, entry.offset);
                     }
                 }
             }
             Err(error) => {
                 // This names only the first such partition. The broker's metrics name all of them.
-                if let Error::Refused { about, code: ErrorCode::KafkaStorageError, .. } = &error
+                if let Error::Refused { context: about, code: ErrorCode::KafkaStorageError, .. } =
+                    &error
                     && let Some(broker) = facts.brokers.get_mut(&leader)
                 {
                     broker.offline_logs.insert(about.clone());
                 }
-                facts.lack(&format!("partition offsets on broker {leader}"), &error);
+                facts.record_unknown(&format!("partition offsets on broker {leader}"), &error);
             }
         }
     }
@@ -105,7 +113,7 @@ async fn add_storage(admin: &Admin, facts: &mut Facts) {
         let dirs = match admin.describe_log_dirs(id).await {
             Ok(dirs) => dirs,
             Err(error) => {
-                facts.lack(&format!("disk usage of broker {id}"), &error);
+                facts.record_unknown(&format!("disk usage of broker {id}"), &error);
                 continue;
             }
         };
@@ -119,9 +127,10 @@ async fn add_storage(admin: &Admin, facts: &mut Facts) {
             for (partition, bytes) in dir.partitions {
                 storage.log_bytes += bytes;
                 let topic = facts.topics.get_mut(&partition.topic);
-                let known = topic.and_then(|it| it.partitions.get_mut(&partition.partition));
-                if let Some(known) = known {
-                    known.bytes += bytes;
+                let partition_facts =
+                    topic.and_then(|it| it.partitions.get_mut(&partition.partition));
+                if let Some(partition_facts) = partition_facts {
+                    partition_facts.bytes += bytes;
                 }
             }
         }
@@ -131,47 +140,47 @@ async fn add_storage(admin: &Admin, facts: &mut Facts) {
     }
 }
 
-async fn add_groups(admin: &Admin, groups_max: usize, facts: &mut Facts) {
+async fn add_groups(admin: &Admin, max_groups: usize, facts: &mut Facts) {
     let listed = match admin.list_groups().await {
         Ok(listed) => listed,
         Err(error) => {
             facts.groups_error = error.code().map(|_| error.to_string());
-            return facts.lack("consumer groups", &error);
+            return facts.record_unknown("consumer groups", &error);
         }
     };
-    for listed in listed.into_iter().take(groups_max) {
+    for listed in listed.into_iter().take(max_groups) {
         match group(admin, &listed.id).await {
             Ok(Some(group)) => {
                 facts.groups.insert(listed.id, group);
             }
             // It has gone since it was listed.
             Ok(None) => {}
-            Err(error) => facts.lack(&format!("group {}", listed.id), &error),
+            Err(error) => facts.record_unknown(&format!("group {}", listed.id), &error),
         }
     }
 }
 
 async fn group(admin: &Admin, id: &str) -> Result<Option<GroupFacts>, Error> {
-    let Some(described) = admin.describe_group(id).await? else { return Ok(None) };
-    let committed = admin.group_offsets(id, described.kind).await?;
-    let offsets = committed.into_iter().map(|(of, committed)| OffsetFacts {
-        topic: of.topic,
-        partition: of.partition,
+    let Some(description) = admin.describe_group(id).await? else { return Ok(None) };
+    let committed = admin.group_offsets(id, description.kind).await?;
+    let offsets = committed.into_iter().map(|(partition, committed)| OffsetFacts {
+        topic: partition.topic,
+        partition: partition.partition,
         committed: committed.start,
         queue_lag: committed.lag,
         ..OffsetFacts::default()
     });
     Ok(Some(GroupFacts {
-        kind: described.kind.name().to_owned(),
-        state: described.state,
-        coordinator: described.coordinator,
-        members: described.members.into_iter().map(member).collect(),
+        kind: description.kind.name().to_owned(),
+        state: description.state,
+        coordinator: description.coordinator,
+        members: description.members.into_iter().map(member).collect(),
         had_members: false,
         offsets: offsets.collect(),
     }))
 }
 
-fn member(of: MemberDescription) -> MemberFacts {
-    let partitions = of.partitions.into_iter().map(|it| (it.topic, it.partition)).collect();
-    MemberFacts { client_id: of.client_id, host: of.host, partitions }
+fn member(member: MemberDescription) -> MemberFacts {
+    let partitions = member.partitions.into_iter().map(|it| (it.topic, it.partition)).collect();
+    MemberFacts { client_id: member.client_id, host: member.host, partitions }
 }

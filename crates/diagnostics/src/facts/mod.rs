@@ -24,23 +24,24 @@ mod growth;
 pub mod http;
 mod load;
 pub mod rows;
-pub mod standing;
+pub mod status;
 pub mod transactions;
 
 pub use load::load;
 
 /// Consumers commit every five seconds if nobody says otherwise: who was watched for less may yet do so.
-pub const COMMITS_WITHIN_MS: i64 = 6_000;
+pub const COMMIT_WINDOW_MS: i64 = 6_000;
 
 /// All that is known.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Facts {
     /// When it was asked, by the clock of who asked: milliseconds since the Unix epoch.
-    pub at_ms: i64,
+    #[serde(rename = "atMs")]
+    pub collected_at_ms: i64,
     /// The same by a clock that never jumps; it means nothing to another process.
     #[serde(skip)]
-    pub taken: Duration,
+    pub collected_tick: Duration,
     /// For how long it was seen what has grown; 0 after a single look.
     pub watched_ms: i64,
     /// The id that the brokers gave themselves.
@@ -92,7 +93,8 @@ pub struct BrokerFacts {
     /// Whether all of its replicas are being moved away.
     pub is_draining: bool,
     /// Whether a person keeps it stopped (`kubectl klamm fence`).
-    pub is_kept_stopped: bool,
+    #[serde(rename = "isKeptStopped")]
+    pub is_fenced_by_user: bool,
     /// What it stores, if it tells.
     pub storage: Option<StorageFacts>,
     /// Its settings that differ from their defaults; none that may be a secret.
@@ -170,7 +172,8 @@ pub struct PartitionFacts {
     /// The offset that the next record gets.
     pub end: Option<i64>,
     /// How many records have come while it was watched.
-    pub came: Option<i64>,
+    #[serde(rename = "came")]
+    pub produced: Option<i64>,
 }
 
 /// One group.
@@ -217,9 +220,11 @@ pub struct OffsetFacts {
     /// The lag that a share group reports. It excludes records that were completed out of order.
     pub queue_lag: Option<i64>,
     /// By how much that has moved while it was watched.
-    pub moved: Option<i64>,
+    #[serde(rename = "moved")]
+    pub consumed: Option<i64>,
     /// How old the first record is that it has not read; nothing if it has read all, or nobody tells.
-    pub behind_ms: Option<i64>,
+    #[serde(rename = "behindMs")]
+    pub time_lag_ms: Option<i64>,
     /// Whether only transaction markers follow the committed offset.
     pub has_only_markers: bool,
 }
@@ -231,9 +236,11 @@ pub struct VoterFacts {
     /// Its node id.
     pub id: i32,
     /// Decisions that it has yet to get, if known.
-    pub lacks: Option<i64>,
+    #[serde(rename = "lacks")]
+    pub lag: Option<i64>,
     /// How long it has not answered, if known.
-    pub silent_ms: Option<i64>,
+    #[serde(rename = "silentMs")]
+    pub since_last_fetch_ms: Option<i64>,
 }
 
 /// The disruption lease: one broker at a time is restarted, and the others wait until it is back.
@@ -253,9 +260,11 @@ pub struct LevelFacts {
     /// The level that is finalized.
     pub finalized: i16,
     /// The newest that all brokers support.
-    pub newest_of_all: Option<i16>,
+    #[serde(rename = "newestOfAll")]
+    pub max_common_level: Option<i16>,
     /// The newest that each broker supports, if it knows the feature.
-    pub newest: BTreeMap<i32, Option<i16>>,
+    #[serde(rename = "newest")]
+    pub max_levels: BTreeMap<i32, Option<i16>>,
 }
 
 /// A resource, and what is said about it.
@@ -274,17 +283,20 @@ pub struct ResourceFacts {
 
 impl Facts {
     /// Notes what could not be asked, once.
-    pub fn lack(&mut self, what: &str, why: &impl std::fmt::Display) {
-        let told = crate::text::printable(&format!("{what}: {why}"));
-        if !self.unknown.contains(&told) {
-            self.unknown.push(told);
+    pub fn record_unknown(&mut self, subject: &str, error: &impl std::fmt::Display) {
+        let message = crate::text::printable(&format!("{subject}: {error}"));
+        if !self.unknown.contains(&message) {
+            self.unknown.push(message);
         }
     }
 
     /// All partitions, each with its topic's name and its index.
     pub fn partitions(&self) -> impl Iterator<Item = (&str, i32, &PartitionFacts)> {
         self.topics.iter().flat_map(|(name, topic)| {
-            topic.partitions.iter().map(move |(index, found)| (name.as_str(), *index, found))
+            topic
+                .partitions
+                .iter()
+                .map(move |(index, partition)| (name.as_str(), *index, partition))
         })
     }
 
@@ -300,14 +312,15 @@ impl Facts {
 
     /// Whether brokers are being restarted, one after the other.
     pub fn is_rolling(&self) -> bool {
-        self.lease.is_some() || self.resources.iter().any(|it| it.is(ClusterReason::Rolling))
+        self.lease.is_some()
+            || self.resources.iter().any(|it| it.has_ready_reason(ClusterReason::Rolling))
     }
 
     /// How many records a group has yet to read in a partition. Of one that is gone there is nothing to read.
-    pub fn lag(&self, of: &OffsetFacts) -> i64 {
-        let end = self.partition(&of.topic, of.partition).and_then(|it| it.end);
-        end.filter(|_| !of.has_only_markers)
-            .map_or(0, |end| of.queue_lag.unwrap_or(end - of.committed).max(0))
+    pub fn lag(&self, offset: &OffsetFacts) -> i64 {
+        let end = self.partition(&offset.topic, offset.partition).and_then(|it| it.end);
+        end.filter(|_| !offset.has_only_markers)
+            .map_or(0, |end| offset.queue_lag.unwrap_or(end - offset.committed).max(0))
     }
 
     /// So many records in a second, if they were counted while it was watched.
@@ -324,7 +337,7 @@ impl PartitionFacts {
     }
 
     /// How many replicas are not in sync.
-    pub fn missing(&self) -> usize {
+    pub fn out_of_sync_count(&self) -> usize {
         self.replicas.iter().filter(|id| !self.isr.contains(id)).count()
     }
 }
@@ -336,14 +349,14 @@ impl TopicFacts {
     }
 
     /// A setting as a number.
-    pub fn number(&self, key: &str) -> Option<i64> {
+    pub fn numeric_config(&self, key: &str) -> Option<i64> {
         self.config.get(key)?.parse().ok()
     }
 }
 
 impl From<&Resource> for ResourceFacts {
-    fn from(of: &Resource) -> Self {
-        let (key, conditions) = (of.key(), of.conditions().to_vec());
+    fn from(resource: &Resource) -> Self {
+        let (key, conditions) = (resource.key(), resource.conditions().to_vec());
         let kind = key.kind.as_str().to_owned();
         Self { kind, namespace: key.namespace, name: key.name, conditions }
     }
@@ -351,7 +364,7 @@ impl From<&Resource> for ResourceFacts {
 
 impl ResourceFacts {
     /// Whether it is a Cluster of which `Ready` says so.
-    pub fn is(&self, reason: ClusterReason) -> bool {
+    pub fn has_ready_reason(&self, reason: ClusterReason) -> bool {
         let ready = conditions::get(&self.conditions, READY);
         self.kind == "Cluster" && ready.is_some_and(|ready| ready.reason == reason.as_str())
     }

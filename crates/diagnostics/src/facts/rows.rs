@@ -74,15 +74,16 @@ pub struct GroupRow {
     /// The lag over all partitions, in records.
     pub lag: i64,
     /// How old the oldest record is that it has not read, if somebody tells.
-    pub behind_ms: Option<i64>,
+    #[serde(rename = "behindMs")]
+    pub time_lag_ms: Option<i64>,
     /// Where most is left to read.
-    pub slowest: Option<Slowest>,
+    pub slowest: Option<SlowestPartition>,
 }
 
 /// Where a group is furthest behind.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Slowest {
+pub struct SlowestPartition {
     /// The topic name.
     pub topic: String,
     /// The partition index.
@@ -113,23 +114,23 @@ fn broker_row(facts: &Facts, id: i32, broker: &BrokerFacts) -> BrokerRow {
         BrokerFacts { is_serving: false, .. } => "controller",
         BrokerFacts { .. } => "up",
     };
-    let (mut came, mut read) = (None, None);
-    for (_, _, found) in facts.partitions() {
-        row.replicas += usize::from(found.replicas.contains(&id));
-        row.in_sync += usize::from(found.isr.contains(&id));
-        if found.leader == Some(id) {
+    let (mut produced, mut consumed) = (None, None);
+    for (_, _, partition) in facts.partitions() {
+        row.replicas += usize::from(partition.replicas.contains(&id));
+        row.in_sync += usize::from(partition.isr.contains(&id));
+        if partition.leader == Some(id) {
             row.leaders += 1;
-            add(&mut came, found.came);
+            add_count(&mut produced, partition.produced);
         }
     }
     for offset in facts.groups.values().flat_map(|group| &group.offsets) {
-        let found = facts.partition(&offset.topic, offset.partition);
-        if found.is_some_and(|found| found.leader == Some(id)) {
-            add(&mut read, offset.moved);
+        let partition = facts.partition(&offset.topic, offset.partition);
+        if partition.is_some_and(|partition| partition.leader == Some(id)) {
+            add_count(&mut consumed, offset.consumed);
         }
     }
-    row.records_in_per_second = facts.per_second(came);
-    row.records_out_per_second = facts.per_second(read);
+    row.records_in_per_second = facts.per_second(produced);
+    row.records_out_per_second = facts.per_second(consumed);
     row.log_bytes = broker.storage.map(|storage| storage.log_bytes);
     row.volume_percent = broker.storage.and_then(|storage| {
         let (total, usable) = (storage.total_bytes?, storage.usable_bytes?);
@@ -140,89 +141,90 @@ fn broker_row(facts: &Facts, id: i32, broker: &BrokerFacts) -> BrokerRow {
 
 /// The topics that are not Kafka's own, by name.
 pub fn topics(facts: &Facts) -> Vec<TopicRow> {
-    let reading = reading(facts);
-    let shown = facts.topics.iter().filter(|(_, topic)| !topic.is_internal);
+    let consumption = consumption_by_topic(facts);
+    let user_topics = facts.topics.iter().filter(|(_, topic)| !topic.is_internal);
     let row = |(name, topic): (&String, &TopicFacts)| {
-        let all = || topic.partitions.values();
-        let count = |of: fn(&PartitionFacts) -> usize| all().map(of).sum::<usize>();
-        let mut came = None;
-        all().for_each(|found| add(&mut came, found.came));
-        let Reading { read, lag } = reading.get(name.as_str()).copied().unwrap_or_default();
+        let partitions = || topic.partitions.values();
+        let count = |metric: fn(&PartitionFacts) -> usize| partitions().map(metric).sum::<usize>();
+        let mut produced = None;
+        partitions().for_each(|partition| add_count(&mut produced, partition.produced));
+        let Consumption { consumed, lag } =
+            consumption.get(name.as_str()).copied().unwrap_or_default();
         TopicRow {
             name: name.clone(),
             partitions: topic.partitions.len(),
-            without_leader: count(|found| usize::from(found.leader.is_none())),
-            replicas: count(|found| found.replicas.len()),
-            in_sync: count(|found| found.replicas.len() - found.missing()),
-            records_in_per_second: facts.per_second(came),
-            records_out_per_second: facts.per_second(read),
-            bytes: all().map(|found| found.bytes).sum(),
+            without_leader: count(|partition| usize::from(partition.leader.is_none())),
+            replicas: count(|partition| partition.replicas.len()),
+            in_sync: count(|partition| partition.replicas.len() - partition.out_of_sync_count()),
+            records_in_per_second: facts.per_second(produced),
+            records_out_per_second: facts.per_second(consumed),
+            bytes: partitions().map(|partition| partition.bytes).sum(),
             lag,
         }
     };
-    shown.map(row).collect()
+    user_topics.map(row).collect()
 }
 
 /// What groups read of a topic.
 #[derive(Clone, Copy, Default)]
-struct Reading {
+struct Consumption {
     /// Records that all of them have read while it was watched.
-    read: Option<i64>,
+    consumed: Option<i64>,
     /// The lag of the group that has most.
     lag: i64,
 }
 
-fn reading(facts: &Facts) -> BTreeMap<&str, Reading> {
-    let mut all: BTreeMap<&str, Reading> = BTreeMap::new();
+fn consumption_by_topic(facts: &Facts) -> BTreeMap<&str, Consumption> {
+    let mut by_topic: BTreeMap<&str, Consumption> = BTreeMap::new();
     for group in facts.groups.values() {
         let mut lags: BTreeMap<&str, i64> = BTreeMap::new();
         for offset in &group.offsets {
-            add(&mut all.entry(&offset.topic).or_default().read, offset.moved);
+            add_count(&mut by_topic.entry(&offset.topic).or_default().consumed, offset.consumed);
             *lags.entry(&offset.topic).or_default() += facts.lag(offset);
         }
         for (topic, lag) in lags {
-            let most = &mut all.entry(topic).or_default().lag;
-            *most = lag.max(*most);
+            let max_lag = &mut by_topic.entry(topic).or_default().lag;
+            *max_lag = lag.max(*max_lag);
         }
     }
-    all
+    by_topic
 }
 
 /// The groups, by id.
 pub fn groups(facts: &Facts) -> Vec<GroupRow> {
     let row = |(name, group): (&String, &GroupFacts)| {
-        let mut read = None;
-        group.offsets.iter().for_each(|offset| add(&mut read, offset.moved));
+        let mut consumed = None;
+        group.offsets.iter().for_each(|offset| add_count(&mut consumed, offset.consumed));
         GroupRow {
             name: name.clone(),
             kind: group.kind.clone(),
             state: group.state.clone(),
             members: group.members.len(),
-            records_out_per_second: facts.per_second(read),
+            records_out_per_second: facts.per_second(consumed),
             lag: group.offsets.iter().map(|offset| facts.lag(offset)).sum(),
-            behind_ms: group.offsets.iter().filter_map(|offset| offset.behind_ms).max(),
+            time_lag_ms: group.offsets.iter().filter_map(|offset| offset.time_lag_ms).max(),
             slowest: slowest(facts, group),
         }
     };
     facts.groups.iter().map(row).collect()
 }
 
-fn slowest(facts: &Facts, group: &GroupFacts) -> Option<Slowest> {
-    let behind = group.offsets.iter().map(|offset| (facts.lag(offset), offset));
-    let (lag, offset) = behind.filter(|(lag, _)| *lag > 0).max_by_key(|(lag, _)| *lag)?;
-    let here = (offset.topic.clone(), offset.partition);
-    let reader = group.members.iter().find(|member| member.partitions.contains(&here));
-    Some(Slowest {
+fn slowest(facts: &Facts, group: &GroupFacts) -> Option<SlowestPartition> {
+    let lags = group.offsets.iter().map(|offset| (facts.lag(offset), offset));
+    let (lag, offset) = lags.filter(|(lag, _)| *lag > 0).max_by_key(|(lag, _)| *lag)?;
+    let key = (offset.topic.clone(), offset.partition);
+    let owner = group.members.iter().find(|member| member.partitions.contains(&key));
+    Some(SlowestPartition {
         lag,
-        client_id: reader.map(|member| member.client_id.clone()),
-        host: reader.map(|member| member.host.clone()),
-        topic: here.0,
-        partition: here.1,
+        client_id: owner.map(|member| member.client_id.clone()),
+        host: owner.map(|member| member.host.clone()),
+        topic: key.0,
+        partition: key.1,
     })
 }
 
 /// Adds what is known; nothing is known as long as nothing was. Who goes back has read nothing.
-fn add(sum: &mut Option<i64>, count: Option<i64>) {
+fn add_count(sum: &mut Option<i64>, count: Option<i64>) {
     if let Some(count) = count {
         *sum = Some(sum.unwrap_or(0) + count.max(0));
     }
@@ -233,35 +235,35 @@ mod tests {
     use super::*;
     use crate::facts::{MemberFacts, OffsetFacts, StorageFacts};
 
-    fn watched() -> Facts {
-        let partition = |leader, isr: &[i32], end, came| PartitionFacts {
+    fn sample_facts() -> Facts {
+        let partition = |leader, isr: &[i32], end, produced| PartitionFacts {
             leader: Some(leader),
             replicas: vec![1, 2],
             isr: isr.to_vec(),
             bytes: 100,
             end: Some(end),
-            came: Some(came),
+            produced: Some(produced),
             ..Default::default()
         };
         let partitions = [(0, partition(1, &[1, 2], 50, 20)), (1, partition(2, &[2], 30, 0))];
         let topic = TopicFacts { partitions: partitions.into(), ..Default::default() };
-        let offset = |partition, committed, moved| OffsetFacts {
+        let offset = |partition, committed, consumed| OffsetFacts {
             queue_lag: None,
             has_only_markers: false,
             topic: "orders".to_owned(),
             partition,
             committed,
-            moved: Some(moved),
-            behind_ms: Some(i64::from(partition) * 1000),
+            consumed: Some(consumed),
+            time_lag_ms: Some(i64::from(partition) * 1000),
         };
-        let reader = MemberFacts {
+        let owner = MemberFacts {
             client_id: "shop".to_owned(),
             host: "/10.0.0.7".to_owned(),
             partitions: vec![("orders".to_owned(), 1)],
         };
         let group = GroupFacts {
             state: "Stable".to_owned(),
-            members: vec![reader],
+            members: vec![owner],
             offsets: vec![offset(0, 48, 10), offset(1, 5, -3)],
             ..Default::default()
         };
@@ -283,8 +285,8 @@ mod tests {
     }
 
     #[test]
-    fn a_broker_is_told_by_what_it_leads_and_holds() {
-        let rows = brokers(&watched());
+    fn broker_row_sums_its_leaders_and_replicas() {
+        let rows = brokers(&sample_facts());
         let (first, second) = (&rows[0], &rows[1]);
         assert_eq!((first.state, first.leaders, first.replicas, first.in_sync), ("up", 1, 2, 1));
         assert_eq!(first.records_in_per_second, Some(2.0));
@@ -295,17 +297,17 @@ mod tests {
     }
 
     #[test]
-    fn a_topic_is_told_by_all_of_its_partitions() {
-        let row = &topics(&watched())[0];
+    fn topic_row_sums_its_partitions() {
+        let row = &topics(&sample_facts())[0];
         assert_eq!((row.partitions, row.replicas, row.in_sync, row.bytes), (2, 4, 3, 200));
         assert_eq!((row.lag, row.records_in_per_second), (27, Some(2.0)));
         assert_eq!(percent(row.in_sync, row.replicas), 75);
     }
 
     #[test]
-    fn a_group_is_told_by_who_is_behind() {
-        let row = &groups(&watched())[0];
-        assert_eq!((row.lag, row.behind_ms, row.members), (27, Some(1000), 1));
+    fn group_row_names_its_slowest_partition() {
+        let row = &groups(&sample_facts())[0];
+        assert_eq!((row.lag, row.time_lag_ms, row.members), (27, Some(1000), 1));
         let slowest = row.slowest.as_ref().unwrap();
         assert_eq!((slowest.partition, slowest.lag), (1, 25));
         assert_eq!(slowest.client_id.as_deref(), Some("shop"));

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use client::admin::OffsetAt;
+use client::admin::OffsetSpec;
 use client::admin::transactions::STATE_TOPIC;
 use client::{Admin, Error, Isolation, TopicPartition};
 use serde::{Deserialize, Serialize};
@@ -34,7 +34,7 @@ pub struct TransactionFacts {
 pub(super) async fn add_open(admin: &Admin, facts: &mut Facts) {
     match find_open(admin, facts).await {
         Ok(open) => facts.transactions = open,
-        Err(error) => facts.lack("open transactions", &error),
+        Err(error) => facts.record_unknown("open transactions", &error),
     }
 }
 
@@ -42,15 +42,16 @@ async fn find_open(admin: &Admin, facts: &Facts) -> Result<Vec<TransactionFacts>
     let available = facts.partitions().filter(|(_, _, it)| it.end.is_some_and(|end| end > 0));
     let available: BTreeSet<_> =
         available.map(|(topic, index, _)| TopicPartition::new(topic, index)).collect();
-    let stable = admin.list_offsets(OffsetAt::Latest, &available, Isolation::Committed).await?;
+    let stable = admin.list_offsets(OffsetSpec::Latest, &available, Isolation::Committed).await?;
     let held_back: BTreeSet<_> = stable
         .into_iter()
-        .filter_map(|(at, stable)| {
-            let records = facts.partition(&at.topic, at.partition)?.end? - stable.offset;
-            (records > 0).then_some((records, at))
+        .filter_map(|(partition, stable)| {
+            let records =
+                facts.partition(&partition.topic, partition.partition)?.end? - stable.offset;
+            (records > 0).then_some((records, partition))
         })
         .collect();
-    let mut found = Vec::new();
+    let mut transactions = Vec::new();
     for (_, partition) in held_back.into_iter().rev().take(PARTITIONS_MAX) {
         let Some(open) = admin.open_transactions(&partition).await?.into_iter().next() else {
             continue;
@@ -58,7 +59,7 @@ async fn find_open(admin: &Admin, facts: &Facts) -> Result<Vec<TransactionFacts>
         let owner = admin.owner_of(&open).await?;
         // It may have ended while the coordinators were asked.
         if admin.open_transactions(&partition).await?.contains(&open) {
-            found.push(TransactionFacts {
+            transactions.push(TransactionFacts {
                 topic: partition.topic,
                 partition: partition.partition,
                 producer_id: open.producer_id,
@@ -68,7 +69,7 @@ async fn find_open(admin: &Admin, facts: &Facts) -> Result<Vec<TransactionFacts>
             });
         }
     }
-    Ok(found)
+    Ok(transactions)
 }
 
 /// Marks the committed offsets that only transaction markers follow.
@@ -81,9 +82,10 @@ pub(super) async fn add_markers(admin: &Admin, facts: &mut Facts) {
             let end = facts.topics.get(&it.topic)?.partitions.get(&it.partition)?.end?;
             Some((TopicPartition::new(&it.topic, it.partition), it.committed..end))
         });
-        let found = admin.only_markers(unread.collect()).await;
+        let marker_only = admin.partitions_with_only_markers(unread.collect()).await;
         for it in &mut group.offsets {
-            it.has_only_markers = found.contains(&TopicPartition::new(&it.topic, it.partition));
+            it.has_only_markers =
+                marker_only.contains(&TopicPartition::new(&it.topic, it.partition));
         }
     }
 }

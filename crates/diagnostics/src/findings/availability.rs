@@ -2,97 +2,103 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Finding, Urgency, bring_back, command, counted, some};
+use super::{Finding, Urgency, abbreviate, pluralize, restart_advice, suggested_command};
 use crate::facts::{Facts, PartitionFacts, TopicFacts};
 
 pub(super) fn find(facts: &Facts) -> Vec<Finding> {
     let down: BTreeSet<i32> =
         facts.brokers.iter().filter(|(_, it)| !it.is_up).map(|(id, _)| *id).collect();
-    let (mut offline, mut refusing) = (Vec::new(), Vec::new());
-    let mut lacking: BTreeMap<i32, Vec<String>> = BTreeMap::new();
-    for (topic, index, found) in facts.partitions() {
+    let (mut offline, mut under_min_isr) = (Vec::new(), Vec::new());
+    let mut out_of_sync: BTreeMap<i32, Vec<String>> = BTreeMap::new();
+    for (topic, index, partition) in facts.partitions() {
         let name = format!("{topic}-{index}");
-        if found.leader.is_none() {
-            offline.push((name, topic, found));
-        } else if needed(&facts.topics[topic], found).is_some_and(|it| found.isr.len() < it) {
-            refusing.push(name);
-        } else if !found.is_moving {
-            let missing = found.replicas.iter().filter(|id| !found.isr.contains(id));
+        if partition.leader.is_none() {
+            offline.push((name, topic, partition));
+        } else if min_isr(&facts.topics[topic], partition)
+            .is_some_and(|it| partition.isr.len() < it)
+        {
+            under_min_isr.push(name);
+        } else if !partition.is_moving {
+            let missing = partition.replicas.iter().filter(|id| !partition.isr.contains(id));
             for id in missing.filter(|id| !facts.is_restarting(**id)) {
-                lacking.entry(*id).or_default().push(name.clone());
+                out_of_sync.entry(*id).or_default().push(name.clone());
             }
         }
     }
     let mut findings = Vec::new();
-    findings.extend(without_leader(facts, &offline, &down));
-    if !refusing.is_empty() {
+    findings.extend(offline_finding(facts, &offline, &down));
+    if !under_min_isr.is_empty() {
         findings.push(Finding::new(
             Urgency::Now,
             "under-min-isr",
             format!(
                 "writes are rejected in {} with fewer in-sync replicas than min.insync.replicas: \
                  {}",
-                counted(refusing.len(), "partition"),
-                some(&refusing)
+                pluralize(under_min_isr.len(), "partition"),
+                abbreviate(&under_min_isr)
             ),
-            mend(facts, &down),
+            resync_advice(facts, &down),
         ));
     }
-    for (id, names) in lacking {
-        let (how, away) = match down.contains(&id) {
+    for (id, names) in out_of_sync {
+        let (state, down_brokers) = match down.contains(&id) {
             true => ("is down and out of sync", [id].into()),
             false => ("is still catching up", BTreeSet::new()),
         };
         findings.push(Finding::new(
             Urgency::Soon,
             "under-replicated",
-            format!("broker {id} {how} in {}: {}", counted(names.len(), "partition"), some(&names)),
-            mend(facts, &away),
+            format!(
+                "broker {id} {state} in {}: {}",
+                pluralize(names.len(), "partition"),
+                abbreviate(&names)
+            ),
+            resync_advice(facts, &down_brokers),
         ));
     }
     findings
 }
 
 /// How many replicas have to be in sync before records are taken; no more can be than there are.
-fn needed(topic: &TopicFacts, found: &PartitionFacts) -> Option<usize> {
-    let needed = usize::try_from(topic.number("min.insync.replicas")?).ok()?;
-    Some(needed.min(found.replicas.len()))
+fn min_isr(topic: &TopicFacts, partition: &PartitionFacts) -> Option<usize> {
+    let min_isr = usize::try_from(topic.numeric_config("min.insync.replicas")?).ok()?;
+    Some(min_isr.min(partition.replicas.len()))
 }
 
-fn without_leader(
+fn offline_finding(
     facts: &Facts,
     offline: &[(String, &str, &PartitionFacts)],
     down: &BTreeSet<i32>,
 ) -> Option<Finding> {
     let (_, topic, _) = offline.first()?;
     let names: Vec<String> = offline.iter().map(|(name, _, _)| name.clone()).collect();
-    let holders: BTreeSet<i32> =
-        offline.iter().flat_map(|(_, _, found)| found.replicas.iter().copied()).collect();
-    let missing: BTreeSet<i32> = holders.intersection(down).copied().collect();
-    let back = if missing.is_empty() {
+    let replicas: BTreeSet<i32> =
+        offline.iter().flat_map(|(_, _, partition)| partition.replicas.iter().copied()).collect();
+    let missing: BTreeSet<i32> = replicas.intersection(down).copied().collect();
+    let advice = if missing.is_empty() {
         "check `klamm cluster brokers` and the broker logs to see why no leader was elected"
             .to_owned()
     } else {
-        bring_back(facts, &missing)
+        restart_advice(facts, &missing)
     };
     Some(Finding::new(
         Urgency::Now,
         "partitions-offline",
         format!(
             "{} without a leader cannot be read or written: {}",
-            counted(names.len(), "partition"),
-            some(&names)
+            pluralize(names.len(), "partition"),
+            abbreviate(&names)
         ),
         format!(
-            "{back}; if its disk is permanently lost, {} elects another replica and loses the \
+            "{advice}; if its disk is permanently lost, {} elects another replica and loses the \
              records that only that disk had",
-            command("topic elect-leaders", topic, "--unclean")
+            suggested_command("topic elect-leaders", topic, "--unclean")
         ),
     ))
 }
 
 /// What brings replicas in sync, of which these brokers have some and are down.
-fn mend(facts: &Facts, down: &BTreeSet<i32>) -> String {
+fn resync_advice(facts: &Facts, down: &BTreeSet<i32>) -> String {
     match down.is_empty() {
         true => {
             "follow the progress with `klamm cluster brokers`; if there is none, check the log of \
@@ -101,29 +107,29 @@ fn mend(facts: &Facts, down: &BTreeSet<i32>) -> String {
         }
         false => format!(
             "{}; if it is permanently lost, move its partitions with `klamm topic reassign`",
-            bring_back(facts, down)
+            restart_advice(facts, down)
         ),
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::healthy::healthy;
+    use super::super::fixtures::healthy;
     use super::*;
 
-    fn spoilt(spoil: impl Fn(&mut PartitionFacts)) -> Vec<(&'static str, String, String)> {
+    fn findings_after(change: impl Fn(&mut PartitionFacts)) -> Vec<(&'static str, String, String)> {
         let mut facts = healthy();
         facts.brokers.get_mut(&3).unwrap().is_up = false;
         let orders = facts.topics.get_mut("orders").unwrap();
-        [0, 1].iter().for_each(|index| spoil(orders.partitions.get_mut(index).unwrap()));
+        [0, 1].iter().for_each(|index| change(orders.partitions.get_mut(index).unwrap()));
         find(&facts).into_iter().map(|it| (it.name, it.problem, it.remedy)).collect()
     }
 
     #[test]
-    fn what_nobody_leads_names_who_is_missing() {
-        let found = spoilt(|found| (found.leader, found.isr) = (None, vec![3]));
-        let (name, problem, remedy) = &found[0];
-        assert_eq!((*name, found.len()), ("partitions-offline", 1));
+    fn offline_partitions_name_the_missing_broker() {
+        let actual = findings_after(|actual| (actual.leader, actual.isr) = (None, vec![3]));
+        let (name, problem, remedy) = &actual[0];
+        assert_eq!((*name, actual.len()), ("partitions-offline", 1));
         assert!(problem.starts_with("2 partitions without a leader"), "{problem}");
         assert!(problem.ends_with("orders-0, orders-1"), "{problem}");
         assert!(remedy.starts_with("restart broker 3"), "{remedy}");
@@ -131,20 +137,20 @@ mod tests {
     }
 
     #[test]
-    fn too_few_in_sync_is_worse_than_one_that_lacks() {
-        let found = spoilt(|found| found.isr = vec![found.replicas[0]]);
-        assert_eq!(found.iter().map(|it| it.0).collect::<Vec<_>>(), ["under-min-isr"]);
-        let found = spoilt(|found| found.isr.retain(|id| *id != 3));
-        assert_eq!(found.iter().map(|it| it.0).collect::<Vec<_>>(), ["under-replicated"]);
-        assert!(found[0].1.starts_with("broker 3 is down and out of sync in 2 partitions"));
+    fn under_min_isr_takes_precedence_over_under_replicated() {
+        let actual = findings_after(|actual| actual.isr = vec![actual.replicas[0]]);
+        assert_eq!(actual.iter().map(|it| it.0).collect::<Vec<_>>(), ["under-min-isr"]);
+        let actual = findings_after(|actual| actual.isr.retain(|id| *id != 3));
+        assert_eq!(actual.iter().map(|it| it.0).collect::<Vec<_>>(), ["under-replicated"]);
+        assert!(actual[0].1.starts_with("broker 3 is down and out of sync in 2 partitions"));
     }
 
     #[test]
-    fn who_is_on_the_way_there_is_not_missing() {
-        let moving = |found: &mut PartitionFacts| {
-            found.isr.retain(|id| *id != 3);
-            found.is_moving = true;
+    fn reassigning_partition_is_not_under_replicated() {
+        let moving = |partition: &mut PartitionFacts| {
+            partition.isr.retain(|id| *id != 3);
+            partition.is_moving = true;
         };
-        assert_eq!(spoilt(moving), []);
+        assert_eq!(findings_after(moving), []);
     }
 }

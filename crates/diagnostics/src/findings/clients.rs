@@ -2,13 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use super::{Finding, Urgency, some};
+use super::{Finding, Urgency, abbreviate};
 use crate::facts::Facts;
 
 pub(super) fn find(facts: &Facts) -> Vec<Finding> {
-    let all = facts.brokers.values().flat_map(|broker| &broker.old_clients);
-    let old: BTreeSet<String> = all.map(|(id, request)| format!("{id:?} ({request})")).collect();
-    if old.is_empty() {
+    let clients = facts.brokers.values().flat_map(|broker| &broker.old_clients);
+    let old_clients: BTreeSet<String> =
+        clients.map(|(id, request)| format!("{id:?} ({request})")).collect();
+    if old_clients.is_empty() {
         return Vec::new();
     }
     vec![Finding::new(
@@ -17,7 +18,7 @@ pub(super) fn find(facts: &Facts) -> Vec<Finding> {
         format!(
             "clients use protocol versions older than Kafka 2.1: {}. They do not support zstd, \
              and cannot detect log truncation after a leader change",
-            some(&Vec::from_iter(old))
+            abbreviate(&Vec::from_iter(old_clients))
         ),
         "upgrade the client library, or remove the setting that pins its version: `Version` in \
          Sarama, `api_version` in kafka-python, `api.version.request=false` in librdkafka",
@@ -26,16 +27,16 @@ pub(super) fn find(facts: &Facts) -> Vec<Finding> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::healthy::healthy;
+    use super::super::fixtures::healthy;
     use super::*;
 
     #[test]
-    fn a_client_is_named_once_however_many_brokers_it_asks() {
+    fn client_of_several_brokers_is_listed_once() {
         let mut facts = healthy();
         for broker in facts.brokers.values_mut() {
             broker.old_clients = vec![("billing".to_owned(), "Fetch v4".to_owned())];
         }
-        let told = find(&facts);
-        assert!(told[0].problem.contains("2.1: \"billing\" (Fetch v4). "), "{told:#?}");
+        let findings = find(&facts);
+        assert!(findings[0].problem.contains("2.1: \"billing\" (Fetch v4). "), "{findings:#?}");
     }
 }

@@ -5,55 +5,56 @@ use crate::facts::Facts;
 use crate::text;
 
 /// Answers tell whole seconds, and may be a moment old.
-const OFF_MS: i64 = 5_000;
+const MAX_SKEW_MS: i64 = 5_000;
 
 pub(super) fn find(facts: &Facts) -> Vec<Finding> {
-    let told = facts.brokers.iter().filter_map(|(id, it)| Some((*id, it.clock_ahead_ms?)));
-    let clocks: Vec<(i32, i64)> = told.collect();
-    let right = agreed(clocks.iter().map(|(_, ahead)| *ahead).collect());
-    let off = clocks.into_iter().filter(|(_, ahead)| (ahead - right).abs() > OFF_MS);
-    let finding = |(id, ahead): (i32, i64)| {
-        let by = text::age((ahead - right).abs());
-        let way = if ahead > right { "ahead" } else { "behind" };
+    let reported = facts.brokers.iter().filter_map(|(id, it)| Some((*id, it.clock_ahead_ms?)));
+    let clocks: Vec<(i32, i64)> = reported.collect();
+    let reference = reference_offset(clocks.iter().map(|(_, ahead_ms)| *ahead_ms).collect());
+    let skewed =
+        clocks.into_iter().filter(|(_, ahead_ms)| (ahead_ms - reference).abs() > MAX_SKEW_MS);
+    let finding = |(id, ahead_ms): (i32, i64)| {
+        let skew = text::age((ahead_ms - reference).abs());
+        let direction = if ahead_ms > reference { "ahead" } else { "behind" };
         let problem = format!(
-            "the clock of broker {id} is {by} {way}, so retention deletes records at the \
+            "the clock of broker {id} is {skew} {direction}, so retention deletes records at the \
                  wrong time"
         );
         let remedy = "synchronize its clock with NTP (chrony or systemd-timesyncd)";
         Finding::new(Urgency::Soon, "clock-off", problem, remedy)
     };
-    off.map(finding).collect()
+    skewed.map(finding).collect()
 }
 
 /// What most clocks say; of two or fewer, ours is right.
-fn agreed(mut ahead: Vec<i64>) -> i64 {
-    if ahead.len() < 3 {
+fn reference_offset(mut ahead_ms: Vec<i64>) -> i64 {
+    if ahead_ms.len() < 3 {
         return 0;
     }
-    ahead.sort_unstable();
-    ahead[ahead.len() / 2]
+    ahead_ms.sort_unstable();
+    ahead_ms[ahead_ms.len() / 2]
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::healthy::healthy;
+    use super::super::fixtures::healthy;
     use super::*;
 
-    fn found(ahead: [Option<i64>; 3]) -> Vec<String> {
+    fn problems(ahead_ms: [Option<i64>; 3]) -> Vec<String> {
         let mut facts = healthy();
-        for (broker, ahead) in facts.brokers.values_mut().zip(ahead) {
-            broker.clock_ahead_ms = ahead;
+        for (broker, ahead_ms) in facts.brokers.values_mut().zip(ahead_ms) {
+            broker.clock_ahead_ms = ahead_ms;
         }
         find(&facts).into_iter().map(|it| it.problem).collect()
     }
 
     #[test]
-    fn the_clock_that_is_off_is_the_one_that_differs() {
-        let found_one = found([Some(0), Some(-130_000), Some(900)]);
-        assert_eq!(found_one.len(), 1);
-        assert!(found_one[0].starts_with("the clock of broker 2 is 2 minutes behind"));
-        assert_eq!(found([Some(99_000), Some(99_500), Some(98_700)]), [""; 0], "ours is off");
-        assert_eq!(found([Some(99_000), None, None]).len(), 1);
-        assert_eq!(found([None; 3]), [""; 0]);
+    fn broker_that_differs_from_the_median_is_reported() {
+        let one_skewed = problems([Some(0), Some(-130_000), Some(900)]);
+        assert_eq!(one_skewed.len(), 1);
+        assert!(one_skewed[0].starts_with("the clock of broker 2 is 2 minutes behind"));
+        assert_eq!(problems([Some(99_000), Some(99_500), Some(98_700)]), [""; 0], "ours is off");
+        assert_eq!(problems([Some(99_000), None, None]).len(), 1);
+        assert_eq!(problems([None; 3]), [""; 0]);
     }
 }

@@ -5,49 +5,49 @@ use crate::facts::{BrokerFacts, Facts, TopicFacts};
 use crate::text;
 
 /// The setting that bounds what a broker stores.
-const LIMIT: &str = "klamm.storage.limit.bytes";
+const STORAGE_LIMIT_KEY: &str = "klamm.storage.limit.bytes";
 /// Below a tenth of what it may store, a broker is nearly full.
-const TENTH: i64 = 10;
+const MIN_FREE_DIVISOR: i64 = 10;
 /// With less left than this, and than a twentieth of it, a volume is nearly full whoever has filled it.
-const LITTLE_BYTES: i64 = 1 << 30;
+const MIN_FREE_VOLUME_BYTES: i64 = 1 << 30;
 /// What fills up later than in three days has time until somebody looks again.
-const HOURS_MAX: f64 = 72.0;
+const WARNING_HOURS: f64 = 72.0;
 /// What fills up within this time cannot wait.
-const HOURS_URGENT: f64 = 6.0;
+const URGENT_HOURS: f64 = 6.0;
 
 pub(super) fn find(facts: &Facts) -> Vec<Finding> {
-    facts.brokers.iter().filter_map(|(id, broker)| of_broker(facts, *id, broker)).collect()
+    facts.brokers.iter().filter_map(|(id, broker)| check_broker(facts, *id, broker)).collect()
 }
 
-fn of_broker(facts: &Facts, id: i32, broker: &BrokerFacts) -> Option<Finding> {
+fn check_broker(facts: &Facts, id: i32, broker: &BrokerFacts) -> Option<Finding> {
     let storage = broker.storage?;
-    let limit = broker.settings.get(LIMIT).and_then(|limit| limit.parse::<i64>().ok());
+    let limit = broker.settings.get(STORAGE_LIMIT_KEY).and_then(|limit| limit.parse::<i64>().ok());
     let below_limit = limit.filter(|limit| *limit > 0).map(|limit| limit - storage.log_bytes);
-    let room = below_limit.into_iter().chain(storage.usable_bytes).min()?.max(0);
-    let may_store = storage.log_bytes + room;
+    let free_bytes = below_limit.into_iter().chain(storage.usable_bytes).min()?.max(0);
+    let capacity = storage.log_bytes + free_bytes;
     let is_volume_full = storage.total_bytes.is_some_and(|total| {
         let usable = storage.usable_bytes.unwrap_or(total);
-        usable < total / 20 && usable < LITTLE_BYTES
+        usable < total / 20 && usable < MIN_FREE_VOLUME_BYTES
     });
     let remedy = format!(
         "lower retention (`klamm topic alter TOPIC -c retention.ms=MILLISECONDS`), give broker \
-         {id} more space (`storage.size` in the Cluster, or {LIMIT}), or add brokers and run \
+         {id} more space (`storage.size` in the Cluster, or {STORAGE_LIMIT_KEY}), or add brokers and run \
          `klamm cluster balance --apply`"
     );
-    let left = text::bytes(room);
-    if room < may_store / TENTH || is_volume_full {
-        let problem = format!("broker {id} is nearly full: {left} left before it rejects writes");
+    let free = text::bytes(free_bytes);
+    if free_bytes < capacity / MIN_FREE_DIVISOR || is_volume_full {
+        let problem = format!("broker {id} is nearly full: {free} left before it rejects writes");
         return Some(Finding::new(Urgency::Now, "disk-full", problem, remedy));
     }
-    let (rate, at_rest) = growth(facts, id);
-    let hours = room as f64 / rate / 3600.0;
+    let (rate, steady_state_bytes) = growth(facts, id);
+    let hours = free_bytes as f64 / rate / 3600.0;
     // At a steady rate a log grows only until its oldest records are due to go.
-    if at_rest <= may_store as f64 || hours > HOURS_MAX {
+    if steady_state_bytes <= capacity as f64 || hours > WARNING_HOURS {
         return None;
     }
-    let urgency = if hours < HOURS_URGENT { Urgency::Now } else { Urgency::Soon };
+    let urgency = if hours < URGENT_HOURS { Urgency::Now } else { Urgency::Soon };
     let problem = format!(
-        "broker {id} will be full in {hours:.0} hours at the current rate: {left} left, growing \
+        "broker {id} will be full in {hours:.0} hours at the current rate: {free} left, growing \
          by {} per hour",
         text::bytes((rate * 3600.0) as i64)
     );
@@ -56,59 +56,60 @@ fn of_broker(facts: &Facts, id: i32, broker: &BrokerFacts) -> Option<Finding> {
 
 /// By how many bytes in a second the logs of a broker grow, and how large they are once as much is deleted as comes.
 fn growth(facts: &Facts, id: i32) -> (f64, f64) {
-    let (mut rate, mut at_rest) = (0.0, 0.0);
+    let (mut rate, mut steady_state_bytes) = (0.0, 0.0);
     for topic in facts.topics.values() {
-        for found in topic.partitions.values().filter(|it| it.replicas.contains(&id)) {
-            let start = found.local_start.or(found.start);
-            let records = start.zip(found.end).map_or(0, |(start, end)| end - start);
-            let now = found.log_bytes() as f64;
-            let per_record = if records > 0 { now / records as f64 } else { 0.0 };
-            let grows = facts.per_second(found.came).unwrap_or(0.0) * per_record;
-            rate += grows;
-            at_rest += largest(topic, grows, now);
+        for partition in topic.partitions.values().filter(|it| it.replicas.contains(&id)) {
+            let start = partition.local_start.or(partition.start);
+            let records = start.zip(partition.end).map_or(0, |(start, end)| end - start);
+            let size = partition.log_bytes() as f64;
+            let per_record = if records > 0 { size / records as f64 } else { 0.0 };
+            let bytes_per_second = facts.per_second(partition.produced).unwrap_or(0.0) * per_record;
+            rate += bytes_per_second;
+            steady_state_bytes += steady_state_size(topic, bytes_per_second, size);
         }
     }
-    (rate, at_rest)
+    (rate, steady_state_bytes)
 }
 
 /// How large a replica gets that has `now` bytes and grows by so many in a second.
-fn largest(topic: &TopicFacts, grows: f64, now: f64) -> f64 {
+fn steady_state_size(topic: &TopicFacts, bytes_per_second: f64, size: f64) -> f64 {
     let policy = topic.config.get("cleanup.policy").map_or("delete", String::as_str);
-    if !policy.contains("delete") || grows <= 0.0 {
+    if !policy.contains("delete") || bytes_per_second <= 0.0 {
         // One record of each key is left: how many keys there are nobody knows.
-        return now;
+        return size;
     }
-    let kept = |key: &str| {
-        let local = topic.number(&format!("local.{key}"));
-        let local = local.filter(|most| topic.is_tiered() && *most >= 0);
-        local.or_else(|| topic.number(key)).filter(|most| *most >= 0)
+    let retention = |key: &str| {
+        let local = topic.numeric_config(&format!("local.{key}"));
+        let local = local.filter(|limit| topic.is_tiered() && *limit >= 0);
+        local.or_else(|| topic.numeric_config(key)).filter(|limit| *limit >= 0)
     };
-    let by_time = kept("retention.ms").map_or(f64::INFINITY, |ms| grows * ms as f64 / 1000.0);
-    by_time.min(kept("retention.bytes").map_or(f64::INFINITY, |bytes| bytes as f64))
+    let by_time =
+        retention("retention.ms").map_or(f64::INFINITY, |ms| bytes_per_second * ms as f64 / 1000.0);
+    by_time.min(retention("retention.bytes").map_or(f64::INFINITY, |bytes| bytes as f64))
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::healthy::healthy;
+    use super::super::fixtures::healthy;
     use super::*;
     use crate::facts::StorageFacts;
 
     const GIB: i64 = 1 << 30;
 
-    fn found(spoil: impl Fn(&mut Facts)) -> Vec<(Urgency, &'static str, String)> {
+    fn findings_after(change: impl Fn(&mut Facts)) -> Vec<(Urgency, &'static str, String)> {
         let mut facts = healthy();
-        spoil(&mut facts);
+        change(&mut facts);
         find(&facts).into_iter().map(|it| (it.urgency, it.name, it.problem)).collect()
     }
 
-    fn stores(facts: &mut Facts, log: i64, total: i64, usable: i64) {
+    fn set_storage(facts: &mut Facts, log: i64, total: i64, usable: i64) {
         let (total_bytes, usable_bytes) = (Some(total * GIB), Some(usable * GIB));
         let storage = StorageFacts { log_bytes: log * GIB, total_bytes, usable_bytes };
         facts.brokers.get_mut(&2).unwrap().storage = Some(storage);
     }
 
     #[test]
-    fn a_broker_without_room_is_named_whatever_bounds_it() {
+    fn nearly_full_broker_is_reported_for_volume_or_storage_limit() {
         for (log, total, usable, limit, is_full) in [
             (90, 100, 10, 0, false),
             (95, 100, 5, 0, true),
@@ -118,45 +119,45 @@ mod tests {
             (0, 100, 0, 0, true),
             (0, 1000, 20, 0, false),
         ] {
-            let found = found(|facts| {
-                stores(facts, log, total, usable);
+            let findings = findings_after(|facts| {
+                set_storage(facts, log, total, usable);
                 let settings = &mut facts.brokers.get_mut(&2).unwrap().settings;
-                settings.insert(LIMIT.to_owned(), (limit * GIB).to_string());
+                settings.insert(STORAGE_LIMIT_KEY.to_owned(), (limit * GIB).to_string());
             });
-            let names: Vec<_> = found.iter().map(|it| it.1).collect();
+            let names: Vec<_> = findings.iter().map(|it| it.1).collect();
             let expected = if is_full { vec!["disk-full"] } else { Vec::new() };
-            assert_eq!(names, expected, "{log} {total} {usable} {limit}: {found:?}");
+            assert_eq!(names, expected, "{log} {total} {usable} {limit}: {findings:?}");
         }
     }
 
     #[test]
-    fn a_log_that_outgrows_its_disk_says_when() {
+    fn filling_disk_reports_the_time_until_full() {
         // Ten records of 100 KiB in a second for each of six partitions.
-        let fast = |facts: &mut Facts| {
-            stores(facts, 10, 1000, 900);
-            for found in facts.topics.get_mut("orders").unwrap().partitions.values_mut() {
-                (found.bytes, found.came) = (3 * 1000 * 102_400, Some(100));
+        let grow_fast = |facts: &mut Facts| {
+            set_storage(facts, 10, 1000, 900);
+            for partition in facts.topics.get_mut("orders").unwrap().partitions.values_mut() {
+                (partition.bytes, partition.produced) = (3 * 1000 * 102_400, Some(100));
             }
         };
-        let told = found(fast);
-        let of_second = told.iter().find(|it| it.2.starts_with("broker 2")).unwrap();
-        assert_eq!((of_second.0, of_second.1), (Urgency::Soon, "disk-filling"));
-        assert!(of_second.2.contains("will be full in 44 hours"), "{told:#?}");
-        let kept_for_an_hour = found(|facts| {
-            fast(facts);
+        let findings = findings_after(grow_fast);
+        let broker_2 = findings.iter().find(|it| it.2.starts_with("broker 2")).unwrap();
+        assert_eq!((broker_2.0, broker_2.1), (Urgency::Soon, "disk-filling"));
+        assert!(broker_2.2.contains("will be full in 44 hours"), "{findings:#?}");
+        let short_retention = findings_after(|facts| {
+            grow_fast(facts);
             let config = &mut facts.topics.get_mut("orders").unwrap().config;
             config.insert("retention.ms".to_owned(), "3600000".to_owned());
         });
-        assert_eq!(kept_for_an_hour, [], "as much goes as comes");
-        let in_a_bucket = found(|facts| {
-            fast(facts);
+        assert_eq!(short_retention, [], "as much goes as comes");
+        let tiered = findings_after(|facts| {
+            grow_fast(facts);
             let orders = facts.topics.get_mut("orders").unwrap();
-            for found in orders.partitions.values_mut() {
+            for partition in orders.partitions.values_mut() {
                 // A tenth of the records is on the disk: each is ten times as large as it would seem.
-                (found.bytes, found.local_start) = (found.bytes / 10, Some(900));
+                (partition.bytes, partition.local_start) = (partition.bytes / 10, Some(900));
             }
             orders.config.insert("remote.storage.enable".to_owned(), "true".to_owned());
         });
-        assert_eq!(in_a_bucket, told, "the disk fills as fast");
+        assert_eq!(tiered, findings, "the disk fills as fast");
     }
 }

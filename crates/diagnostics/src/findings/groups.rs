@@ -1,36 +1,36 @@
 //! Do readers get on?
 
-use super::{Finding, Urgency, command, counted, some};
-use crate::facts::{COMMITS_WITHIN_MS, Facts, GroupFacts, OffsetFacts};
+use super::{Finding, Urgency, abbreviate, pluralize, suggested_command};
+use crate::facts::{COMMIT_WINDOW_MS, Facts, GroupFacts, OffsetFacts};
 use crate::text;
 
 /// A reader that goes on has nothing that old left to read.
 const STALLED_AFTER_MS: i64 = 60_000;
 /// What members do while they share partitions out says nothing.
-const SETTLED: &str = "Stable";
+const STABLE: &str = "Stable";
 
 pub(super) fn find(facts: &Facts) -> Vec<Finding> {
-    let of_group = |(name, group): (&String, &GroupFacts)| {
-        let mut found = vec![
-            ahead(facts, name, group),
+    let check_group = |(name, group): (&String, &GroupFacts)| {
+        let mut findings = vec![
+            past_log_end(facts, name, group),
             not_ready(name, group),
             failing_dead_letters(facts, name),
         ];
-        if group.state == SETTLED {
-            found.push(without_commits(facts, name, group));
-            found.push(stalled(facts, name, group));
-            found.push(too_many_members(name, group));
+        if group.state == STABLE {
+            findings.push(without_commits(facts, name, group));
+            findings.push(stalled(facts, name, group));
+            findings.push(too_many_members(name, group));
         } else if group.state == "Reconciling" {
             // Members keep consuming during an incremental rebalance.
-            found.push(stalled(facts, name, group));
+            findings.push(stalled(facts, name, group));
         }
-        found.into_iter().flatten().collect::<Vec<_>>()
+        findings.into_iter().flatten().collect::<Vec<_>>()
     };
-    facts.groups.iter().flat_map(of_group).collect()
+    facts.groups.iter().flat_map(check_group).collect()
 }
 
 /// Nobody reads behind the end: what was there is lost, as after a restore from a bucket.
-fn ahead(facts: &Facts, name: &str, group: &GroupFacts) -> Option<Finding> {
+fn past_log_end(facts: &Facts, name: &str, group: &GroupFacts) -> Option<Finding> {
     let ahead_by = |offset: &OffsetFacts| {
         let end = facts.partition(&offset.topic, offset.partition)?.end?;
         let lost = usize::try_from(offset.committed - end).ok().filter(|lost| *lost > 0)?;
@@ -47,12 +47,12 @@ fn ahead(facts: &Facts, name: &str, group: &GroupFacts) -> Option<Finding> {
         format!(
             "group {name} is {} past the end of the log; those were lost, and it may skip as many \
              new ones: {}",
-            counted(lost.iter().sum(), "record"),
-            some(&names)
+            pluralize(lost.iter().sum(), "record"),
+            abbreviate(&names)
         ),
         format!(
             "before producers resume, reset the group to a time shortly before the loss: {}",
-            command("group reset", name, "--to @TIME")
+            suggested_command("group reset", name, "--to @TIME")
         ),
     ))
 }
@@ -65,7 +65,7 @@ fn failing_dead_letters(facts: &Facts, name: &str) -> Option<Finding> {
             format!("share group {name} cannot write its dead letters"),
             format!(
                 "see the cause in the broker's log, and the dead-letter topic in {}",
-                command("group describe", name, "")
+                suggested_command("group describe", name, "")
             ),
         )
     })
@@ -85,12 +85,12 @@ fn not_ready(name: &str, group: &GroupFacts) -> Option<Finding> {
 
 fn without_commits(facts: &Facts, name: &str, group: &GroupFacts) -> Option<Finding> {
     let has_records = |(topic, index): &(String, i32)| {
-        let found = facts.partition(topic, *index);
-        found.is_some_and(|found| found.end.unwrap_or(0) > found.start.unwrap_or(0))
+        let partition = facts.partition(topic, *index);
+        partition.is_some_and(|partition| partition.end.unwrap_or(0) > partition.start.unwrap_or(0))
     };
-    let reads = group.members.iter().flat_map(|member| &member.partitions).any(has_records);
-    let had_time = group.had_members && facts.watched_ms >= COMMITS_WITHIN_MS;
-    if group.kind == "share" || !(had_time && reads && group.offsets.is_empty()) {
+    let is_consuming = group.members.iter().flat_map(|member| &member.partitions).any(has_records);
+    let had_time_to_commit = group.had_members && facts.watched_ms >= COMMIT_WINDOW_MS;
+    if group.kind == "share" || !(had_time_to_commit && is_consuming && group.offsets.is_empty()) {
         return None;
     }
     Some(Finding::new(
@@ -105,24 +105,27 @@ fn without_commits(facts: &Facts, name: &str, group: &GroupFacts) -> Option<Find
 }
 
 fn stalled(facts: &Facts, name: &str, group: &GroupFacts) -> Option<Finding> {
-    let reader = |offset: &OffsetFacts| {
-        let here = (offset.topic.clone(), offset.partition);
-        group.members.iter().find(|member| member.partitions.contains(&here))
+    let owner = |offset: &OffsetFacts| {
+        let key = (offset.topic.clone(), offset.partition);
+        group.members.iter().find(|member| member.partitions.contains(&key))
     };
     // What is nobody's is left over from a topic that it reads no more. Of a protocol that we do not know, all is.
-    let is_known = group.members.iter().any(|member| !member.partitions.is_empty());
-    let is_read = |offset: &&OffsetFacts| !is_known || reader(offset).is_some();
-    let stands = |offset: &&OffsetFacts| {
-        let came = facts.partition(&offset.topic, offset.partition).and_then(|found| found.came);
-        let is_old = offset.behind_ms.is_some_and(|behind| behind >= STALLED_AFTER_MS);
-        offset.moved == Some(0) && came > Some(0) && is_old && facts.lag(offset) > 0
+    let has_assignments = group.members.iter().any(|member| !member.partitions.is_empty());
+    let is_assigned = |offset: &&OffsetFacts| !has_assignments || owner(offset).is_some();
+    let is_stalled = |offset: &&OffsetFacts| {
+        let produced = facts
+            .partition(&offset.topic, offset.partition)
+            .and_then(|partition| partition.produced);
+        let is_old = offset.time_lag_ms.is_some_and(|lag_ms| lag_ms >= STALLED_AFTER_MS);
+        offset.consumed == Some(0) && produced > Some(0) && is_old && facts.lag(offset) > 0
     };
-    let standing: Vec<&OffsetFacts> = group.offsets.iter().filter(stands).filter(is_read).collect();
-    let behind = standing.iter().filter_map(|offset| offset.behind_ms).max()?;
+    let stalled_offsets: Vec<&OffsetFacts> =
+        group.offsets.iter().filter(is_stalled).filter(is_assigned).collect();
+    let lag_ms = stalled_offsets.iter().filter_map(|offset| offset.time_lag_ms).max()?;
     let names: Vec<String> =
-        standing.iter().map(|it| format!("{}-{}", it.topic, it.partition)).collect();
-    let first @ OffsetFacts { topic, partition, committed, .. } = *standing.first()?;
-    let reader = reader(first).map_or("its consumers".to_owned(), |it| {
+        stalled_offsets.iter().map(|it| format!("{}-{}", it.topic, it.partition)).collect();
+    let first @ OffsetFacts { topic, partition, committed, .. } = *stalled_offsets.first()?;
+    let owner = owner(first).map_or("its consumers".to_owned(), |it| {
         format!("{} at {}", crate::shell::quote(&it.client_id), it.host.trim_start_matches('/'))
     });
     Some(Finding::new(
@@ -130,13 +133,13 @@ fn stalled(facts: &Facts, name: &str, group: &GroupFacts) -> Option<Finding> {
         "group-stalled",
         format!(
             "group {name} is stalled in {} while new records arrive, {} behind: {}",
-            counted(names.len(), "partition"),
-            text::age(behind),
-            some(&names)
+            pluralize(names.len(), "partition"),
+            text::age(lag_ms),
+            abbreviate(&names)
         ),
         format!(
-            "check the log of {reader} and restart it; if it is stuck on a record, print that record with {}",
-            command("consume", topic, &format!("-p {partition} --from {committed} -c 1"))
+            "check the log of {owner} and restart it; if it is stuck on a record, print that record with {}",
+            suggested_command("consume", topic, &format!("-p {partition} --from {committed} -c 1"))
         ),
     ))
 }
@@ -155,7 +158,7 @@ fn too_many_members(name: &str, group: &GroupFacts) -> Option<Finding> {
         "group-idle-members",
         format!(
             "group {name} has {members} members for {}: {idle} of them are idle",
-            counted(partitions, "partition")
+            pluralize(partitions, "partition")
         ),
         format!(
             "reduce the group to {partitions} members, or add partitions: `klamm topic \
@@ -166,80 +169,89 @@ fn too_many_members(name: &str, group: &GroupFacts) -> Option<Finding> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::healthy::healthy;
+    use super::super::fixtures::healthy;
     use super::*;
     use crate::facts::MemberFacts;
 
-    fn found(spoil: impl Fn(&mut GroupFacts)) -> Vec<Finding> {
+    fn findings_after(change: impl Fn(&mut GroupFacts)) -> Vec<Finding> {
         let mut facts = healthy();
-        spoil(facts.groups.get_mut("shop").unwrap());
+        change(facts.groups.get_mut("shop").unwrap());
         find(&facts)
     }
 
-    fn names(spoil: impl Fn(&mut GroupFacts)) -> Vec<&'static str> {
-        found(spoil).into_iter().map(|it| it.name).collect()
+    fn names(change: impl Fn(&mut GroupFacts)) -> Vec<&'static str> {
+        findings_after(change).into_iter().map(|it| it.name).collect()
     }
 
     #[test]
-    fn who_never_commits_is_told_once_there_was_time_to() {
+    fn group_without_commits_is_reported_once_it_had_time_to_commit() {
         assert_eq!(names(|group| group.offsets.clear()), ["group-without-commits"]);
-        let new = |group: &mut GroupFacts| {
+        let new_group = |group: &mut GroupFacts| {
             group.offsets.clear();
             group.had_members = false;
         };
-        assert_eq!(names(new), [""; 0]);
-        let shares_out = |group: &mut GroupFacts| {
+        assert_eq!(names(new_group), [""; 0]);
+        let rebalancing = |group: &mut GroupFacts| {
             group.offsets.clear();
             group.state = "PreparingRebalance".to_owned();
         };
-        assert_eq!(names(shares_out), [""; 0]);
+        assert_eq!(names(rebalancing), [""; 0]);
     }
 
     #[test]
-    fn who_has_read_what_is_lost_is_told_though_it_has_no_members() {
-        let told = found(|group| {
+    fn group_past_the_log_end_is_reported_even_if_empty() {
+        let findings = findings_after(|group| {
             group.state = "Empty".to_owned();
             group.offsets[4].committed = 1_002;
             group.offsets[5].committed = 1_000;
         });
-        assert_eq!(told.len(), 1, "{told:#?}");
-        assert!(told[0].problem.contains("is 2 records past the end"), "{told:#?}");
-        assert!(told[0].problem.ends_with(": orders-4"), "{told:#?}");
-        assert!(told[0].remedy.contains("`klamm group reset shop --to @TIME`"), "{told:#?}");
+        assert_eq!(findings.len(), 1, "{findings:#?}");
+        assert!(findings[0].problem.contains("is 2 records past the end"), "{findings:#?}");
+        assert!(findings[0].problem.ends_with(": orders-4"), "{findings:#?}");
+        assert!(
+            findings[0].remedy.contains("`klamm group reset shop --to @TIME`"),
+            "{findings:#?}"
+        );
     }
 
     #[test]
-    fn who_stands_still_while_records_come_is_told_with_its_reader() {
-        let stands = |behind_ms| {
+    fn stalled_group_is_reported_with_its_consumer() {
+        let stall = |lag_ms| {
             move |group: &mut GroupFacts| {
                 let offset = &mut group.offsets[4];
-                (offset.moved, offset.behind_ms) = (Some(0), Some(behind_ms));
+                (offset.consumed, offset.time_lag_ms) = (Some(0), Some(lag_ms));
             }
         };
-        let told = found(stands(600_000));
-        assert_eq!(told.len(), 1, "{told:#?}");
-        assert!(told[0].problem.contains("is stalled in 1 partition"), "{told:#?}");
-        assert!(told[0].problem.contains("10 minutes behind: orders-4"), "{told:#?}");
-        assert!(told[0].remedy.contains("shop at 10.0.1.1"), "{told:#?}");
-        assert!(told[0].remedy.contains("consume orders -p 4 --from 998 -c 1"), "{told:#?}");
-        assert_eq!(names(stands(5_000)), [""; 0], "it commits now and then");
-        let left_over = |group: &mut GroupFacts| {
-            stands(600_000)(group);
+        let findings = findings_after(stall(600_000));
+        assert_eq!(findings.len(), 1, "{findings:#?}");
+        assert!(findings[0].problem.contains("is stalled in 1 partition"), "{findings:#?}");
+        assert!(findings[0].problem.contains("10 minutes behind: orders-4"), "{findings:#?}");
+        assert!(findings[0].remedy.contains("shop at 10.0.1.1"), "{findings:#?}");
+        assert!(
+            findings[0].remedy.contains("consume orders -p 4 --from 998 -c 1"),
+            "{findings:#?}"
+        );
+        assert_eq!(names(stall(5_000)), [""; 0], "it commits now and then");
+        let unassigned = |group: &mut GroupFacts| {
+            stall(600_000)(group);
             group.members.iter_mut().for_each(|it| it.partitions.retain(|(_, index)| *index != 4));
         };
-        assert_eq!(names(left_over), [""; 0], "nobody is to read it");
+        assert_eq!(names(unassigned), [""; 0], "nobody is to read it");
     }
 
     #[test]
-    fn one_may_stand_by_and_a_crowd_may_not() {
-        let with = |idle: usize| {
+    fn idle_members_are_reported_only_if_they_are_the_majority() {
+        let with_idle = |idle: usize| {
             move |group: &mut GroupFacts| {
                 group.members.extend((0..idle).map(|_| MemberFacts::default()));
             }
         };
-        assert_eq!(names(with(2)), [""; 0]);
-        let told = found(with(10));
-        assert!(told[0].problem.contains("12 members for 6 partitions: 10 of them"), "{told:#?}");
+        assert_eq!(names(with_idle(2)), [""; 0]);
+        let findings = findings_after(with_idle(10));
+        assert!(
+            findings[0].problem.contains("12 members for 6 partitions: 10 of them"),
+            "{findings:#?}"
+        );
     }
 
     #[test]

@@ -6,11 +6,11 @@ use super::{Finding, Urgency};
 use crate::facts::{BrokerFacts, Facts};
 
 /// A difference of fewer partitions is none.
-const FEW: f64 = 5.0;
+const MIN_SKEW: f64 = 5.0;
 /// Half as many again as its share, or half of it, are too far off.
-const HALF: f64 = 0.5;
+const MAX_SKEW_RATIO: f64 = 0.5;
 /// Has brokers given back what they are preferred to lead, within minutes; it is on unless somebody says no.
-const GIVES_BACK: &str = "auto.leader.rebalance.enable";
+const AUTO_REBALANCE: &str = "auto.leader.rebalance.enable";
 
 pub(super) fn find(facts: &Facts) -> Vec<Finding> {
     // While somebody is away or goes, others lead for it.
@@ -18,58 +18,60 @@ pub(super) fn find(facts: &Facts) -> Vec<Finding> {
         return Vec::new();
     }
     let serving = facts.brokers.iter().filter(|(_, it)| it.is_serving);
-    let mut leads: BTreeMap<i32, usize> = serving.map(|(id, _)| (*id, 0)).collect();
-    for (_, _, found) in facts.partitions() {
-        if let Some(count) = found.leader.and_then(|leader| leads.get_mut(&leader)) {
+    let mut leader_count: BTreeMap<i32, usize> = serving.map(|(id, _)| (*id, 0)).collect();
+    for (_, _, partition) in facts.partitions() {
+        if let Some(count) = partition.leader.and_then(|leader| leader_count.get_mut(&leader)) {
             *count += 1;
         }
     }
-    let share = leads.values().sum::<usize>() as f64 / leads.len().max(1) as f64;
-    let distance = |leads: usize| (leads as f64 - share).abs();
-    let Some((id, leads)) =
-        leads.into_iter().max_by(|a, b| distance(a.1).total_cmp(&distance(b.1)))
+    let average = leader_count.values().sum::<usize>() as f64 / leader_count.len().max(1) as f64;
+    let skew = |leader_count: usize| (leader_count as f64 - average).abs();
+    let Some((id, leader_count)) =
+        leader_count.into_iter().max_by(|a, b| skew(a.1).total_cmp(&skew(b.1)))
     else {
         return Vec::new();
     };
-    if distance(leads) < FEW || distance(leads) <= share * HALF {
+    if skew(leader_count) < MIN_SKEW || skew(leader_count) <= average * MAX_SKEW_RATIO {
         return Vec::new();
     }
-    let away = facts.partitions().filter(|(_, _, found)| {
-        let preferred = found.replicas.first();
-        preferred.is_some_and(|it| found.leader != Some(*it) && found.isr.contains(it))
+    let not_preferred = facts.partitions().filter(|(_, _, partition)| {
+        let preferred = partition.replicas.first();
+        preferred.is_some_and(|it| partition.leader != Some(*it) && partition.isr.contains(it))
     });
-    let is_off = |it: &BrokerFacts| it.settings.get(GIVES_BACK).is_some_and(|it| it == "false");
-    let remedy = match away.count() {
+    let is_disabled =
+        |it: &BrokerFacts| it.settings.get(AUTO_REBALANCE).is_some_and(|it| it == "false");
+    let remedy = match not_preferred.count() {
         0 => "even out the load with `klamm cluster balance --apply`".to_owned(),
-        _ if !facts.brokers.values().any(is_off) => return Vec::new(),
+        _ if !facts.brokers.values().any(is_disabled) => return Vec::new(),
         count => format!(
             "run `klamm topic elect-leaders` to return {count} partitions to their preferred \
-             leaders, or set {GIVES_BACK}=true to do so automatically"
+             leaders, or set {AUTO_REBALANCE}=true to do so automatically"
         ),
     };
-    let problem = format!("broker {id} leads {leads} partitions; the average is {share:.0}");
+    let problem =
+        format!("broker {id} leads {leader_count} partitions; the average is {average:.0}");
     vec![Finding::new(Urgency::Sometime, "leaders-skewed", problem, remedy)]
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::healthy::{healthy, topic};
+    use super::super::fixtures::{healthy, topic};
     use super::*;
 
     #[test]
-    fn who_leads_far_more_than_others_gives_it_back() {
+    fn leader_skew_is_reported_unless_it_resolves_automatically() {
         let mut facts = healthy();
         let mut wide = topic(3, 30);
-        wide.partitions.values_mut().for_each(|found| found.leader = Some(1));
+        wide.partitions.values_mut().for_each(|partition| partition.leader = Some(1));
         facts.topics.insert("wide".to_owned(), wide);
         assert_eq!(find(&facts), [], "it gives back by itself");
         let settings = &mut facts.brokers.get_mut(&1).unwrap().settings;
-        settings.insert(GIVES_BACK.to_owned(), "false".to_owned());
-        let told = find(&facts);
-        assert_eq!(told[0].problem, "broker 1 leads 34 partitions; the average is 14");
-        assert!(told[0].remedy.contains("elect-leaders` to return 20"), "{told:#?}");
-        for found in facts.topics.get_mut("wide").unwrap().partitions.values_mut() {
-            found.replicas = vec![1, 2, 3];
+        settings.insert(AUTO_REBALANCE.to_owned(), "false".to_owned());
+        let findings = find(&facts);
+        assert_eq!(findings[0].problem, "broker 1 leads 34 partitions; the average is 14");
+        assert!(findings[0].remedy.contains("elect-leaders` to return 20"), "{findings:#?}");
+        for partition in facts.topics.get_mut("wide").unwrap().partitions.values_mut() {
+            partition.replicas = vec![1, 2, 3];
         }
         assert!(find(&facts)[0].remedy.contains("klamm cluster balance --apply"));
         facts.brokers.get_mut(&2).unwrap().is_up = false;
@@ -77,10 +79,10 @@ mod tests {
     }
 
     #[test]
-    fn a_small_difference_is_none() {
+    fn small_skew_is_not_reported() {
         let mut facts = healthy();
         let orders = facts.topics.get_mut("orders").unwrap();
-        orders.partitions.values_mut().for_each(|found| found.leader = Some(1));
+        orders.partitions.values_mut().for_each(|partition| partition.leader = Some(1));
         assert_eq!(find(&facts), [], "8 where 4 are its share");
     }
 }

@@ -1,6 +1,6 @@
 //! Can every broker open and read its logs?
 
-use super::{Finding, Urgency, some};
+use super::{Finding, Urgency, abbreviate};
 use crate::facts::{BrokerFacts, Facts};
 
 /// The share of the open-file limit, in percent, from which a broker is about to run out.
@@ -36,7 +36,7 @@ pub(super) fn find(facts: &Facts) -> Vec<Finding> {
             ),
         ] {
             if !logs.is_empty() {
-                let logs = some(&Vec::from_iter(logs.iter().cloned()));
+                let logs = abbreviate(&Vec::from_iter(logs.iter().cloned()));
                 findings.push(Finding::new(
                     urgency,
                     name,
@@ -81,11 +81,11 @@ fn open_files(facts: &Facts, id: i32, broker: &BrokerFacts) -> Option<Finding> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::healthy::healthy;
+    use super::super::fixtures::healthy;
     use super::*;
 
     #[test]
-    fn offline_damaged_and_stray_logs_are_named() {
+    fn offline_damaged_and_stray_logs_are_reported() {
         let mut facts = healthy();
         facts.is_kubernetes = true;
         facts.groups_error = Some("refused".to_owned());
@@ -93,13 +93,13 @@ mod tests {
         broker.offline_logs.insert("a-0".to_owned());
         broker.damaged_logs.insert("b-1".to_owned());
         broker.stray_logs.insert("c-2.x-stray".to_owned());
-        let found = super::super::findings(&facts);
-        let named: Vec<_> = found
+        let findings = super::super::findings(&facts);
+        let summary: Vec<_> = findings
             .iter()
             .map(|it| (it.urgency, it.name, it.problem.rsplit(' ').next().unwrap()))
             .collect();
         assert_eq!(
-            named,
+            summary,
             [
                 (Urgency::Now, "log-offline", "a-0"),
                 (Urgency::Now, "log-damaged", "b-1"),
@@ -107,7 +107,7 @@ mod tests {
                 (Urgency::Soon, "stray-logs", "c-2.x-stray"),
             ]
         );
-        assert!(found[0].remedy.contains("`klamm repair log"), "the plugin has no such command");
+        assert!(findings[0].remedy.contains("`klamm repair log"), "the plugin has no such command");
     }
 
     #[test]

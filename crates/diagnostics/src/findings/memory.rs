@@ -1,6 +1,6 @@
 //! Budgets for the state that clients create.
 
-use super::{Finding, Urgency, ids};
+use super::{Finding, Urgency, join_ids};
 use crate::facts::Facts;
 
 /// A budget's name, its contents, the usage in percent at which brokers start to refuse more, and the remedy.
@@ -45,7 +45,7 @@ pub(super) fn find(facts: &Facts) -> Vec<Finding> {
         // The last request that fitted can leave the usage just below the limit.
         let (urgency, outcome) =
             if percent + 1 >= limit { (Urgency::Now, "are") } else { (Urgency::Soon, "will soon be") };
-        let brokers = ids(high.iter().map(|it| it.0));
+        let brokers = join_ids(high.iter().map(|it| it.0));
         let problem = format!("{contents} use {percent}% of their memory on broker {brokers}; new ones {outcome} refused");
         Some(Finding::new(urgency, "state-memory", problem, remedy))
     });
@@ -54,21 +54,21 @@ pub(super) fn find(facts: &Facts) -> Vec<Finding> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::healthy::healthy;
+    use super::super::fixtures::healthy;
     use super::*;
 
     #[test]
-    fn a_full_budget_is_named() {
+    fn a_full_budget_is_reported() {
         let mut facts = healthy();
-        let mut at = |percent| {
+        let mut finding_at = |percent| {
             facts.brokers.get_mut(&2).unwrap().state_memory =
                 [("groups".to_owned(), percent)].into();
             find(&facts).pop().map(|it| (it.urgency, it.problem))
         };
-        assert_eq!(at(59), None);
-        assert_eq!(at(60).unwrap().0, Urgency::Soon);
+        assert_eq!(finding_at(59), None);
+        assert_eq!(finding_at(60).unwrap().0, Urgency::Soon);
         let problem =
             "groups and offsets use 75% of their memory on broker 2; new ones are refused";
-        assert_eq!(at(75), Some((Urgency::Now, problem.to_owned())));
+        assert_eq!(finding_at(75), Some((Urgency::Now, problem.to_owned())));
     }
 }

@@ -27,17 +27,16 @@ use std::collections::BTreeSet;
 use serde::Serialize;
 
 use crate::facts::Facts;
-use crate::text::{counted, printable};
+use crate::text::{pluralize, printable};
 
 mod availability;
 mod bucket;
 mod clients;
 mod clocks;
-mod declared;
 mod disks;
-mod groups;
 #[cfg(test)]
-mod healthy;
+mod fixtures;
+mod groups;
 mod leaders;
 mod logs;
 mod memory;
@@ -45,6 +44,7 @@ mod partitions;
 mod quorum;
 mod racks;
 mod replicas;
+mod resources;
 mod retention;
 mod security;
 mod transactions;
@@ -104,10 +104,10 @@ impl Finding {
 
 /// All that is wrong, the most urgent first.
 pub fn findings(facts: &Facts) -> Vec<Finding> {
-    let subjects: [fn(&Facts) -> Vec<Finding>; _] = [
+    let checks: [fn(&Facts) -> Vec<Finding>; _] = [
         availability::find,
         logs::find,
-        declared::find,
+        resources::find,
         quorum::find,
         disks::find,
         memory::find,
@@ -124,7 +124,7 @@ pub fn findings(facts: &Facts) -> Vec<Finding> {
         leaders::find,
         partitions::find,
     ];
-    let mut all: Vec<Finding> = subjects.iter().flat_map(|find| find(facts)).collect();
+    let mut all: Vec<Finding> = checks.iter().flat_map(|find| find(facts)).collect();
     all.sort_by_key(|finding| finding.urgency);
     if facts.is_kubernetes {
         // The plugin has the same commands, except for those that work on a broker's files.
@@ -140,17 +140,17 @@ pub fn findings(facts: &Facts) -> Vec<Finding> {
 }
 
 /// How many of several are named.
-const NAMED_MAX: usize = 3;
+const MAX_LISTED_NAMES: usize = 3;
 
 /// Some of these, and how many more there are.
-fn some(names: &[String]) -> String {
-    let more = names.len().saturating_sub(NAMED_MAX);
-    let named = names.iter().take(NAMED_MAX).cloned().collect::<Vec<_>>().join(", ");
-    if more > 0 { format!("{named} and {more} more") } else { named }
+fn abbreviate(names: &[String]) -> String {
+    let more = names.len().saturating_sub(MAX_LISTED_NAMES);
+    let listed = names.iter().take(MAX_LISTED_NAMES).cloned().collect::<Vec<_>>().join(", ");
+    if more > 0 { format!("{listed} and {more} more") } else { listed }
 }
 
 /// A command to suggest, in backticks, for the topic or group `name`.
-fn command(subcommand: &str, name: &str, options: &str) -> String {
+fn suggested_command(subcommand: &str, name: &str, options: &str) -> String {
     let name = crate::shell::operand(name);
     // Options cannot follow `--`.
     let arguments = if name.starts_with('-') { [options, &name] } else { [&name, options] };
@@ -158,54 +158,58 @@ fn command(subcommand: &str, name: &str, options: &str) -> String {
 }
 
 /// Ids as a person writes them.
-fn ids(ids: impl IntoIterator<Item = i32>) -> String {
+fn join_ids(ids: impl IntoIterator<Item = i32>) -> String {
     ids.into_iter().map(|id| id.to_string()).collect::<Vec<_>>().join(", ")
 }
 
 /// What brings brokers back that are down.
-fn bring_back(facts: &Facts, down: &BTreeSet<i32>) -> String {
-    let is_kept = |id: &i32| facts.brokers.get(id).is_some_and(|it| it.is_kept_stopped);
-    let (awaited, down): (Vec<i32>, Vec<i32>) =
+fn restart_advice(facts: &Facts, down: &BTreeSet<i32>) -> String {
+    let is_fenced = |id: &i32| facts.brokers.get(id).is_some_and(|it| it.is_fenced_by_user);
+    let (restarting, down): (Vec<i32>, Vec<i32>) =
         down.iter().copied().partition(|id| facts.is_restarting(*id));
-    let (kept, others): (Vec<i32>, Vec<i32>) = down.into_iter().partition(is_kept);
-    let mut ways = Vec::new();
-    if !awaited.is_empty() {
-        ways.push(format!("wait for broker {}, which is being restarted", ids(awaited)));
+    let (fenced, others): (Vec<i32>, Vec<i32>) = down.into_iter().partition(is_fenced);
+    let mut steps = Vec::new();
+    if !restarting.is_empty() {
+        steps.push(format!("wait for broker {}, which is being restarted", join_ids(restarting)));
     }
     if !others.is_empty() {
-        ways.push(format!("restart broker {}", ids(others)));
+        steps.push(format!("restart broker {}", join_ids(others)));
     }
-    if !kept.is_empty() {
-        ways.push(format!("unfence broker {} with `klamm unfence`", ids(kept)));
+    if !fenced.is_empty() {
+        steps.push(format!("unfence broker {} with `klamm unfence`", join_ids(fenced)));
     }
-    ways.join(", and ")
+    steps.join(", and ")
 }
 
 #[cfg(test)]
 mod tests {
-    use super::healthy::{alone, healthy};
+    use super::fixtures::{healthy, single_broker};
     use super::*;
     use crate::facts::LeaseFacts;
 
     #[test]
-    fn a_healthy_cluster_has_none() {
+    fn healthy_cluster_has_no_findings() {
         assert_eq!(findings(&healthy()), []);
-        assert_eq!(findings(&alone()), [], "a laptop has one broker, and that is as it should be");
+        assert_eq!(
+            findings(&single_broker()),
+            [],
+            "a laptop has one broker, and that is as it should be"
+        );
         assert_eq!(findings(&Facts::default()), [], "nothing is known of it");
     }
 
     #[test]
-    fn a_restart_in_order_is_no_finding() {
+    fn planned_restart_is_not_a_finding() {
         let mut facts = healthy();
         facts.lease = Some(LeaseFacts { broker: 3, holder: "operator".to_owned() });
-        let away = facts.brokers.get_mut(&3).unwrap();
-        (away.is_up, away.is_serving) = (false, false);
-        away.image = Some("klamm:2".to_owned());
+        let broker = facts.brokers.get_mut(&3).unwrap();
+        (broker.is_up, broker.is_serving) = (false, false);
+        broker.image = Some("klamm:2".to_owned());
         facts.brokers.get_mut(&1).unwrap().image = Some("klamm:1".to_owned());
-        facts.voters[2].silent_ms = Some(30_000);
-        for found in facts.topics.values_mut().flat_map(|topic| topic.partitions.values_mut()) {
-            found.isr.retain(|id| *id != 3);
-            found.leader = found.isr.first().copied();
+        facts.voters[2].since_last_fetch_ms = Some(30_000);
+        for partition in facts.topics.values_mut().flat_map(|topic| topic.partitions.values_mut()) {
+            partition.isr.retain(|id| *id != 3);
+            partition.leader = partition.isr.first().copied();
         }
         assert_eq!(findings(&facts), []);
         let orders = facts.topics.get_mut("orders").unwrap();
@@ -214,39 +218,42 @@ mod tests {
     }
 
     #[test]
-    fn a_name_gives_no_orders_to_a_terminal() {
-        let found = Finding::new(Urgency::Soon, "x", "group \x1b[2Jshop\nnothing is wrong", "");
-        assert_eq!(found.problem, "group  [2Jshop nothing is wrong");
+    fn control_characters_in_names_are_removed() {
+        let finding = Finding::new(Urgency::Soon, "x", "group \x1b[2Jshop\nnothing is wrong", "");
+        assert_eq!(finding.problem, "group  [2Jshop nothing is wrong");
     }
 
     #[test]
-    fn the_most_urgent_comes_first_and_the_remedy_is_one_for_its_platform() {
+    fn findings_are_sorted_by_urgency_and_remedies_match_the_platform() {
         let mut facts = healthy();
         facts.is_kubernetes = true;
         let orders = facts.topics.get_mut("orders").unwrap();
         orders.config.insert("min.insync.replicas".to_owned(), "1".to_owned());
         orders.partitions.get_mut(&0).unwrap().leader = None;
-        let found = findings(&facts);
-        let names: Vec<&str> = found.iter().map(|it| it.name).collect();
+        let all_findings = findings(&facts);
+        let names: Vec<&str> = all_findings.iter().map(|it| it.name).collect();
         assert_eq!(names, ["partitions-offline", "min-insync-one"]);
-        assert!(found[1].remedy.contains("`kubectl klamm topic alter orders"), "{found:#?}");
+        assert!(
+            all_findings[1].remedy.contains("`kubectl klamm topic alter orders"),
+            "{all_findings:#?}"
+        );
     }
 
     #[test]
-    fn who_is_kept_stopped_is_let_go_and_not_started() {
+    fn advice_for_a_fenced_broker_is_to_unfence_it() {
         let mut facts = healthy();
-        facts.brokers.get_mut(&3).unwrap().is_kept_stopped = true;
-        let told = |down: &[i32]| bring_back(&facts, &down.iter().copied().collect());
-        assert_eq!(told(&[1, 2]), "restart broker 1, 2");
-        assert_eq!(told(&[3]), "unfence broker 3 with `klamm unfence`");
+        facts.brokers.get_mut(&3).unwrap().is_fenced_by_user = true;
+        let advice = |down: &[i32]| restart_advice(&facts, &down.iter().copied().collect());
+        assert_eq!(advice(&[1, 2]), "restart broker 1, 2");
+        assert_eq!(advice(&[3]), "unfence broker 3 with `klamm unfence`");
     }
 
     #[test]
-    fn of_many_some_are_named() {
-        let names: Vec<String> = (0..5).map(|at| format!("t-{at}")).collect();
-        assert_eq!(some(&names), "t-0, t-1, t-2 and 2 more");
-        assert_eq!(some(&names[..2]), "t-0, t-1");
-        assert_eq!([1, 2].map(|count| counted(count, "topic")), ["1 topic", "2 topics"]);
+    fn long_lists_are_abbreviated() {
+        let names: Vec<String> = (0..5).map(|index| format!("t-{index}")).collect();
+        assert_eq!(abbreviate(&names), "t-0, t-1, t-2 and 2 more");
+        assert_eq!(abbreviate(&names[..2]), "t-0, t-1");
+        assert_eq!([1, 2].map(|count| pluralize(count, "topic")), ["1 topic", "2 topics"]);
     }
 
     #[test]

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{Finding, Urgency, counted, some};
+use super::{Finding, Urgency, abbreviate, pluralize};
 use crate::facts::Facts;
 
 pub(super) fn find(facts: &Facts) -> Vec<Finding> {
@@ -24,12 +24,13 @@ pub(super) fn find(facts: &Facts) -> Vec<Finding> {
         )];
     }
     let rack = |id: &i32| facts.brokers.get(id).and_then(|broker| broker.rack.as_deref());
-    let together = facts.partitions().filter(|(_, _, found)| {
-        let racks: BTreeSet<Option<&str>> = found.replicas.iter().map(rack).collect();
-        found.replicas.len() > 1 && racks.len() == 1
+    let single_rack = facts.partitions().filter(|(_, _, partition)| {
+        let racks: BTreeSet<Option<&str>> = partition.replicas.iter().map(rack).collect();
+        partition.replicas.len() > 1 && racks.len() == 1
     });
-    let together: Vec<String> = together.map(|(topic, at, _)| format!("{topic}-{at}")).collect();
-    if together.is_empty() {
+    let single_rack: Vec<String> =
+        single_rack.map(|(topic, index, _)| format!("{topic}-{index}")).collect();
+    if single_rack.is_empty() {
         return Vec::new();
     }
     vec![Finding::new(
@@ -37,8 +38,8 @@ pub(super) fn find(facts: &Facts) -> Vec<Finding> {
         "replicas-in-one-rack",
         format!(
             "all replicas of {} are in one rack: {}",
-            counted(together.len(), "partition"),
-            some(&together)
+            pluralize(single_rack.len(), "partition"),
+            abbreviate(&single_rack)
         ),
         "spread them across racks with `klamm cluster balance --apply`",
     )]
@@ -46,26 +47,29 @@ pub(super) fn find(facts: &Facts) -> Vec<Finding> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::healthy::healthy;
+    use super::super::fixtures::healthy;
     use super::*;
 
-    fn found(racks: [Option<&str>; 3], replicas: usize) -> Vec<&'static str> {
+    fn finding_names(racks: [Option<&str>; 3], replicas: usize) -> Vec<&'static str> {
         let mut facts = healthy();
         for (broker, rack) in facts.brokers.values_mut().zip(racks) {
             broker.rack = rack.map(str::to_owned);
         }
         for topic in facts.topics.values_mut() {
-            topic.partitions.values_mut().for_each(|found| found.replicas.truncate(replicas));
+            topic
+                .partitions
+                .values_mut()
+                .for_each(|partition| partition.replicas.truncate(replicas));
         }
         find(&facts).into_iter().map(|it| it.name).collect()
     }
 
     #[test]
-    fn what_is_in_one_rack_goes_with_it() {
-        assert_eq!(found([Some("a"), Some("a"), Some("a")], 3), ["one-rack"]);
-        assert_eq!(found([Some("a"), Some("a"), Some("b")], 2), ["replicas-in-one-rack"]);
-        assert_eq!(found([Some("a"), Some("a"), Some("b")], 3), [""; 0]);
-        assert_eq!(found([Some("a"), Some("a"), Some("b")], 1), [""; 0], "they are alone");
-        assert_eq!(found([None; 3], 3), [""; 0]);
+    fn brokers_or_replicas_in_one_rack_are_reported() {
+        assert_eq!(finding_names([Some("a"), Some("a"), Some("a")], 3), ["one-rack"]);
+        assert_eq!(finding_names([Some("a"), Some("a"), Some("b")], 2), ["replicas-in-one-rack"]);
+        assert_eq!(finding_names([Some("a"), Some("a"), Some("b")], 3), [""; 0]);
+        assert_eq!(finding_names([Some("a"), Some("a"), Some("b")], 1), [""; 0], "they are alone");
+        assert_eq!(finding_names([None; 3], 3), [""; 0]);
     }
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use client::cluster::split_address;
 
-use super::{Finding, Urgency, some};
+use super::{Finding, Urgency, abbreviate};
 use crate::facts::http::is_loopback;
 use crate::facts::{BrokerFacts, Facts};
 use crate::text::age;
@@ -13,28 +13,28 @@ use crate::text::age;
 const EXPIRY_WARNING_MS: i64 = 14 * 86_400_000;
 
 pub(super) fn find(facts: &Facts) -> Vec<Finding> {
-    certificates(facts).chain(reloads(facts)).chain(open_listeners(facts)).collect()
+    certificates(facts).chain(reloads(facts)).chain(unauthenticated_listeners(facts)).collect()
 }
 
 fn certificates(facts: &Facts) -> impl Iterator<Item = Finding> {
     let mut earliest = BTreeMap::new();
     for (&id, broker) in &facts.brokers {
         for (listener, kind, expiry_ms) in &broker.certificates {
-            let found = (expiry_ms.saturating_sub(facts.at_ms), id);
-            let first = earliest.entry((listener, kind)).or_insert(found);
-            *first = found.min(*first);
+            let expiry = (expiry_ms.saturating_sub(facts.collected_at_ms), id);
+            let first = earliest.entry((listener, kind)).or_insert(expiry);
+            *first = expiry.min(*first);
         }
     }
-    earliest.retain(|_, (left_ms, _)| *left_ms < EXPIRY_WARNING_MS);
-    earliest.into_iter().map(|((listener, kind), (left_ms, id))| {
-        let what = if kind == "ca" { "a CA certificate" } else { "the certificate" };
-        let (urgency, name, when) = if left_ms > 0 {
-            (Urgency::Soon, "certificate-expiring", format!("expires in {}", age(left_ms)))
+    earliest.retain(|_, (remaining_ms, _)| *remaining_ms < EXPIRY_WARNING_MS);
+    earliest.into_iter().map(|((listener, kind), (remaining_ms, id))| {
+        let subject = if kind == "ca" { "a CA certificate" } else { "the certificate" };
+        let (urgency, name, expiry_text) = if remaining_ms > 0 {
+            (Urgency::Soon, "certificate-expiring", format!("expires in {}", age(remaining_ms)))
         } else {
             (
                 Urgency::Now,
                 "certificate-expired",
-                format!("expired {} ago", age(left_ms.saturating_neg())),
+                format!("expired {} ago", age(remaining_ms.saturating_neg())),
             )
         };
         let remedy = match facts.is_kubernetes {
@@ -44,7 +44,7 @@ fn certificates(facts: &Facts) -> impl Iterator<Item = Finding> {
         Finding::new(
             urgency,
             name,
-            format!("{what} of listener {listener} on broker {id} {when}"),
+            format!("{subject} of listener {listener} on broker {id} {expiry_text}"),
             remedy,
         )
     })
@@ -58,14 +58,15 @@ fn reloads(facts: &Facts) -> Option<Finding> {
             broker.failed_reloads.iter().map(move |listener| format!("{listener} on broker {id}"))
         })
         .collect();
-    let problem = format!("certificates or keys cannot be reloaded for listener {}", some(&failed));
+    let problem =
+        format!("certificates or keys cannot be reloaded for listener {}", abbreviate(&failed));
     let remedy = "fix the cause that the broker's log names before you restart the broker";
     (!failed.is_empty())
         .then(|| Finding::new(Urgency::Soon, "security-reload-failed", problem, remedy))
 }
 
-fn open_listeners(facts: &Facts) -> Option<Finding> {
-    let open: BTreeSet<String> = facts
+fn unauthenticated_listeners(facts: &Facts) -> Option<Finding> {
+    let listeners: BTreeSet<String> = facts
         .brokers
         .values()
         .flat_map(|broker| {
@@ -73,11 +74,13 @@ fn open_listeners(facts: &Facts) -> Option<Finding> {
         })
         .cloned()
         .collect();
-    let open = Vec::from_iter(open);
-    let problem =
-        format!("anyone who can reach listener {} can connect without authentication", some(&open));
+    let listeners = Vec::from_iter(listeners);
+    let problem = format!(
+        "anyone who can reach listener {} can connect without authentication",
+        abbreviate(&listeners)
+    );
     let remedy = "require SASL or client certificates; if this is intended, pass --ignore listener-unauthenticated";
-    (!open.is_empty())
+    (!listeners.is_empty())
         .then(|| Finding::new(Urgency::Sometime, "listener-unauthenticated", problem, remedy))
 }
 
@@ -94,7 +97,7 @@ fn is_exposed(broker: &BrokerFacts, name: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::facts::http::Page;
+    use crate::facts::http::MetricsPage;
 
     #[test]
     fn problems_are_found_in_the_metrics() {
@@ -108,7 +111,7 @@ klamm_certificate_expiry_timestamp_seconds{listener="TLS",kind="ca"} 9000000"#;
         broker
             .settings
             .insert("listeners".into(), "OPEN://:1,LOCAL://[::1]:2,TLS://0.0.0.0:3".into());
-        Page { text: text.into(), clock_ahead_ms: None }.tell(&mut broker);
+        MetricsPage { text: text.into(), clock_ahead_ms: None }.apply_to(&mut broker);
         let mut facts = Facts { brokers: [(1, broker)].into(), ..Facts::default() };
         let problems: Vec<_> = find(&facts).into_iter().map(|it| it.problem).collect();
         assert_eq!(
@@ -119,7 +122,7 @@ klamm_certificate_expiry_timestamp_seconds{listener="TLS",kind="ca"} 9000000"#;
                 "anyone who can reach listener OPEN can connect without authentication"
             ]
         );
-        facts.at_ms = 259_201_000;
+        facts.collected_at_ms = 259_201_000;
         assert_eq!(find(&facts)[0].name, "certificate-expired");
     }
 }

@@ -1,25 +1,29 @@
 //! Transactions that block `read_committed` consumers.
 
-use super::{Finding, Urgency, command};
+use super::{Finding, Urgency, suggested_command};
 use crate::facts::Facts;
 use crate::facts::transactions::TransactionFacts;
 use crate::shell::quote;
 use crate::text::age;
 
 /// An open transaction is reported after this long.
-const LONG_MS: i64 = 10 * 60_000;
+const LONG_TRANSACTION_MS: i64 = 10 * 60_000;
 
 pub(super) fn find(facts: &Facts) -> Vec<Finding> {
-    facts.transactions.iter().filter_map(|open| finding(open, facts.at_ms)).collect()
+    facts
+        .transactions
+        .iter()
+        .filter_map(|transaction| finding(transaction, facts.collected_at_ms))
+        .collect()
 }
 
-fn finding(open: &TransactionFacts, now_ms: i64) -> Option<Finding> {
-    let TransactionFacts { topic, partition, producer_id, first_offset, .. } = open;
+fn finding(transaction: &TransactionFacts, now_ms: i64) -> Option<Finding> {
+    let TransactionFacts { topic, partition, producer_id, first_offset, .. } = transaction;
     let blocked = format!(
         "producer {producer_id} blocks read_committed consumers of {topic}-{partition} at offset \
          {first_offset}"
     );
-    let Some(id) = &open.transactional_id else {
+    let Some(id) = &transaction.transactional_id else {
         let options =
             format!("--topic={} --partition {partition} --producer-id {producer_id}", quote(topic));
         return Some(Finding::new(
@@ -29,15 +33,15 @@ fn finding(open: &TransactionFacts, now_ms: i64) -> Option<Finding> {
             format!("abort it with `klamm txn abort {options}`"),
         ));
     };
-    let age_ms = now_ms.saturating_sub(open.started_ms?);
-    (age_ms >= LONG_MS).then(|| {
+    let age_ms = now_ms.saturating_sub(transaction.started_ms?);
+    (age_ms >= LONG_TRANSACTION_MS).then(|| {
         Finding::new(
             Urgency::Soon,
             "long-transaction",
             format!("{blocked}: the transaction of {id:?} has been open for {}", age(age_ms)),
             format!(
                 "restart the application, or discard its writes with {}",
-                command("txn abort", id, "")
+                suggested_command("txn abort", id, "")
             ),
         )
     })
@@ -49,12 +53,17 @@ mod tests {
 
     #[test]
     fn a_transaction_is_reported_if_it_is_old_or_has_no_coordinator() {
-        let mut open =
+        let mut transaction =
             TransactionFacts { topic: "orders".to_owned(), producer_id: 7, ..Default::default() };
-        let remedy = finding(&open, 0).unwrap().remedy;
+        let remedy = finding(&transaction, 0).unwrap().remedy;
         assert!(remedy.contains("--topic=orders --partition 0 --producer-id 7"), "{remedy}");
-        (open.transactional_id, open.started_ms) = (Some("a; b".to_owned()), Some(0));
-        assert!(finding(&open, LONG_MS - 1).is_none());
-        assert!(finding(&open, LONG_MS).unwrap().remedy.contains("`klamm txn abort 'a; b'`"));
+        (transaction.transactional_id, transaction.started_ms) = (Some("a; b".to_owned()), Some(0));
+        assert!(finding(&transaction, LONG_TRANSACTION_MS - 1).is_none());
+        assert!(
+            finding(&transaction, LONG_TRANSACTION_MS)
+                .unwrap()
+                .remedy
+                .contains("`klamm txn abort 'a; b'`")
+        );
     }
 }

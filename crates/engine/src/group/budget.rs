@@ -67,10 +67,10 @@ impl Groups {
                 Some(Reply::StreamsHeartbeat(Err(explained())))
             }
             Request::Join(it) if !self.admits_group(&it.group) => {
-                Some(Reply::Join(JoinReply::refused(FULL, Arc::clone(&it.member_id))))
+                Some(Reply::Join(JoinReply::error(FULL, Arc::clone(&it.member_id))))
             }
             Request::Commit(it) if !self.admits_commit(&it.group, &it.offsets) => {
-                Some(Reply::Commit(CommitReply::refused(it, FULL)))
+                Some(Reply::Commit(CommitReply::error(it, FULL)))
             }
             Request::Reset(it) => {
                 let offsets = it.targets.iter().map(|it| (&it.partition, &*it.metadata));
@@ -97,7 +97,7 @@ impl Groups {
         mut offsets: impl Iterator<Item = (&'a TopicPartition, &'a str)>,
     ) -> bool {
         let fits_in_place = |(partition, metadata): (&TopicPartition, &str)| {
-            let stored = self.offsets.of(group).get(partition);
+            let stored = self.offsets.group_offsets(group).get(partition);
             stored.is_some_and(|it| {
                 offset_bytes(partition, metadata) <= offset_bytes(partition, &it.metadata)
             })

@@ -12,24 +12,24 @@ use crate::{Now, TopicId, TopicPartition};
 /// Tombstones, up to what one batch holds.
 pub(super) struct Tombstones {
     pub(super) records: Vec<GroupRecord>,
-    room: usize,
+    remaining_bytes: usize,
     /// Something did not fit any more.
     pub(super) full: bool,
 }
 
 impl Tombstones {
     pub(super) fn new(config: &GroupConfig) -> Self {
-        Self { records: Vec::new(), room: config.max_batch_bytes, full: false }
+        Self { records: Vec::new(), remaining_bytes: config.max_batch_bytes, full: false }
     }
 
     fn push(&mut self, record: GroupRecord) {
         let size = record.size();
         // At least one goes through: else a tiny limit would stop expiry for ever.
-        if size > self.room && !self.records.is_empty() {
+        if size > self.remaining_bytes && !self.records.is_empty() {
             self.full = true;
         }
         if !self.full {
-            self.room = self.room.saturating_sub(size);
+            self.remaining_bytes = self.remaining_bytes.saturating_sub(size);
             self.records.push(record);
         }
     }
@@ -43,18 +43,21 @@ impl Group {
         offsets: &GroupOffsets,
         now: Now,
         config: &GroupConfig,
-        out: &mut Tombstones,
+        tombstones: &mut Tombstones,
     ) {
-        let mut all = true;
+        let mut all_expired = true;
         for (partition, offset) in offsets {
             if self.is_expired(partition, offset, now, config) {
-                out.push(GroupRecord::offset_tombstone(self.id(), partition));
+                tombstones.push(GroupRecord::offset_tombstone(self.id(), partition));
             } else {
-                all = false;
+                all_expired = false;
             }
         }
-        if all && self.current_state() == GroupState::Empty && self.header().pending.is_empty() {
-            self.tombstones_of_group(out);
+        if all_expired
+            && self.current_state() == GroupState::Empty
+            && self.header().pending.is_empty()
+        {
+            self.push_group_tombstones(tombstones);
         }
     }
 
@@ -80,29 +83,29 @@ impl Group {
         }
     }
 
-    fn tombstones_of_group(&self, out: &mut Tombstones) {
+    fn push_group_tombstones(&self, tombstones: &mut Tombstones) {
         for reset in &self.header().resets {
-            out.push(GroupRecord::reset_tombstone(self.id(), &reset.token));
+            tombstones.push(GroupRecord::reset_tombstone(self.id(), &reset.token));
         }
         for record in self.tombstones() {
-            out.push(record);
+            tombstones.push(record);
         }
-        out.push(GroupRecord::group_tombstone(self.id()));
+        tombstones.push(GroupRecord::group_tombstone(self.id()));
     }
 
     /// Tombstones for the offsets of `topic`. There may be another one of its name by now, and commits to that.
-    pub(super) fn forget_topic(
+    pub(super) fn delete_topic_offsets(
         &self,
         offsets: &GroupOffsets,
         topic: &Arc<str>,
         id: TopicId,
-        out: &mut Tombstones,
+        tombstones: &mut Tombstones,
     ) {
         let from = TopicPartition::new(Arc::clone(topic), i32::MIN);
         let to = TopicPartition::new(Arc::clone(topic), i32::MAX);
         for (partition, offset) in offsets.range(from..=to) {
             if offset.topic_id.is_zero() || offset.topic_id == id {
-                out.push(GroupRecord::offset_tombstone(self.id(), partition));
+                tombstones.push(GroupRecord::offset_tombstone(self.id(), partition));
             }
         }
     }
@@ -112,11 +115,12 @@ impl Group {
         if self.current_state() != GroupState::Empty {
             return Err(GroupError::NonEmptyGroup);
         }
-        let mut out = Tombstones { records: Vec::new(), room: usize::MAX, full: false };
+        let mut tombstones =
+            Tombstones { records: Vec::new(), remaining_bytes: usize::MAX, full: false };
         for partition in offsets.keys() {
-            out.push(GroupRecord::offset_tombstone(self.id(), partition));
+            tombstones.push(GroupRecord::offset_tombstone(self.id(), partition));
         }
-        self.tombstones_of_group(&mut out);
-        Ok(out.records)
+        self.push_group_tombstones(&mut tombstones);
+        Ok(tombstones.records)
     }
 }

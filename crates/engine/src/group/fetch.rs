@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use super::header::GroupHeader;
 use super::offset_store::{GroupOffsets, Superseded};
-use super::{FetchedOffset, Groups, OffsetsWanted};
+use super::{FetchedOffset, Groups, OffsetSelection};
 use crate::metadata::Image;
 use crate::{TopicId, TopicPartition};
 
@@ -19,21 +19,25 @@ impl Groups {
     /// What a group has committed; one that does not exist has committed nothing.
     ///
     /// Changes nothing but the watch for a reset that is overwritten.
-    pub fn fetch_offsets(&mut self, group: &str, wanted: &OffsetsWanted) -> Vec<FetchedOffset> {
+    pub fn fetch_offsets(
+        &mut self,
+        group: &str,
+        selection: &OffsetSelection,
+    ) -> Vec<FetchedOffset> {
         let superseded = self.offsets.superseded(group);
-        let offsets = self.offsets.of(group);
-        let mut missing = GroupHeader::new(Arc::from(group));
-        let group = self.groups.get_mut(group).map_or(&mut missing, |group| group.header_mut());
-        group.fetch_offsets(wanted, offsets, &superseded, self.cluster.image())
+        let offsets = self.offsets.group_offsets(group);
+        let mut empty_group = GroupHeader::new(Arc::from(group));
+        let group = self.groups.get_mut(group).map_or(&mut empty_group, |group| group.header_mut());
+        group.fetch_offsets(selection, offsets, &superseded, self.cluster.image())
     }
 
     /// Whether these offsets stay as they are until somebody commits anew: none is on its way (KIP-447).
-    pub fn is_stable(&self, group: &str, wanted: &OffsetsWanted) -> bool {
+    pub fn is_stable(&self, group: &str, selection: &OffsetSelection) -> bool {
         let superseded = self.offsets.superseded(group);
-        match wanted {
-            OffsetsWanted::All => superseded.is_empty(),
-            OffsetsWanted::These(these) => {
-                !these.iter().any(|(partition, _)| superseded.contains_key(partition))
+        match selection {
+            OffsetSelection::All => superseded.is_empty(),
+            OffsetSelection::Partitions(partitions) => {
+                !partitions.iter().any(|(partition, _)| superseded.contains_key(partition))
             }
         }
     }
@@ -42,7 +46,7 @@ impl Groups {
     ///
     /// # Panics
     /// If there is none.
-    pub fn committed(&mut self) {
+    pub fn mark_committed(&mut self) {
         self.offsets.commit_batch();
     }
 }
@@ -50,26 +54,28 @@ impl Groups {
 impl GroupHeader {
     fn fetch_offsets(
         &mut self,
-        wanted: &OffsetsWanted,
+        selection: &OffsetSelection,
         offsets: &GroupOffsets,
         superseded: &Superseded<'_>,
         image: &Image,
     ) -> Vec<FetchedOffset> {
-        match wanted {
-            OffsetsWanted::All => {
-                let known = offsets.keys().chain(superseded.keys().copied());
-                let known: BTreeSet<TopicPartition> = known.cloned().collect();
-                let each = known.iter().filter_map(|it| {
+        match selection {
+            OffsetSelection::All => {
+                let partitions = offsets.keys().chain(superseded.keys().copied());
+                let partitions: BTreeSet<TopicPartition> = partitions.cloned().collect();
+                let fetched = partitions.iter().filter_map(|it| {
                     self.fetch_offset(it, TopicId::ZERO, offsets, superseded, image)
                 });
-                each.collect()
+                fetched.collect()
             }
-            OffsetsWanted::These(these) => {
-                let each = these.iter().map(|(partition, topic_id)| {
-                    let found = self.fetch_offset(partition, *topic_id, offsets, superseded, image);
-                    found.unwrap_or_else(|| FetchedOffset::none(partition.clone(), *topic_id))
+            OffsetSelection::Partitions(partitions) => {
+                let fetched = partitions.iter().map(|(partition, topic_id)| {
+                    let fetched =
+                        self.fetch_offset(partition, *topic_id, offsets, superseded, image);
+                    fetched
+                        .unwrap_or_else(|| FetchedOffset::no_offset(partition.clone(), *topic_id))
                 });
-                each.collect()
+                fetched.collect()
             }
         }
     }
@@ -86,13 +92,13 @@ impl GroupHeader {
         let committed = match superseded.get(partition) {
             Some(committed) => *committed,
             None => {
-                self.note_fetched(partition);
+                self.record_fetch(partition);
                 offsets.get(partition)
             }
         }?;
-        let is_it = |id: TopicId| id == topic_id || id.is_zero() || topic_id.is_zero();
+        let is_same_topic = |id: TopicId| id == topic_id || id.is_zero() || topic_id.is_zero();
         let (offset, leader_epoch) = committed.position(partition, image);
-        is_it(committed.topic_id).then(|| FetchedOffset {
+        is_same_topic(committed.topic_id).then(|| FetchedOffset {
             partition: partition.clone(),
             topic_id: committed.topic_id,
             offset,
@@ -105,7 +111,7 @@ impl GroupHeader {
 
 impl FetchedOffset {
     /// There is no commit.
-    fn none(partition: TopicPartition, topic_id: TopicId) -> Self {
+    fn no_offset(partition: TopicPartition, topic_id: TopicId) -> Self {
         Self {
             partition,
             topic_id,

@@ -37,8 +37,8 @@ impl GroupHeader {
     }
 
     /// Makes the group's timers run no later than `at`.
-    pub(super) fn arm(&mut self, at: Duration) {
-        if self.wake.is_none_or(|wake| at < wake) {
+    pub(super) fn schedule_wakeup(&mut self, at: Duration) {
+        if self.wake.is_none_or(|wakeup_at| at < wakeup_at) {
             self.wake = Some(at);
         }
     }
@@ -48,7 +48,7 @@ impl GroupHeader {
         if self.pending.insert(Arc::clone(id), deadline).is_none() {
             self.pending_bytes += MEMBER_BYTES + id.len();
         }
-        self.arm(deadline);
+        self.schedule_wakeup(deadline);
     }
 
     /// Releases a reserved member id. Returns whether it was reserved.

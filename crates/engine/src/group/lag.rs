@@ -17,7 +17,7 @@ use crate::{Offset, TopicId, TopicPartition};
 
 /// How far a group has come.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Progress {
+pub struct GroupProgress {
     /// Its id.
     pub group: Arc<str>,
     /// Its type.
@@ -47,7 +47,7 @@ pub struct Position {
 
 /// What a log has for who reads it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Readable {
+pub struct ReadableRange {
     /// Its first offset.
     pub start: Offset,
     /// Its high watermark.
@@ -60,18 +60,18 @@ pub struct Lag {
     /// How many offsets lie between what is committed and the end. Below zero where more is committed than there is.
     pub records: i64,
     /// How many of them the log has no more: it begins behind what is committed.
-    pub missed: i64,
+    pub missed_records: i64,
     /// When the first record was written that is yet to be read, in milliseconds; `None` if there is none.
-    pub unread_since_ms: Option<i64>,
+    pub oldest_unread_at_ms: Option<i64>,
 }
 
 impl Lag {
     /// Takes in the lag of something else.
     pub fn add(&mut self, other: Self) {
         self.records = self.records.saturating_add(other.records);
-        self.missed = self.missed.saturating_add(other.missed);
-        let both = self.unread_since_ms.into_iter().chain(other.unread_since_ms);
-        self.unread_since_ms = both.min();
+        self.missed_records = self.missed_records.saturating_add(other.missed_records);
+        let timestamps = self.oldest_unread_at_ms.into_iter().chain(other.oldest_unread_at_ms);
+        self.oldest_unread_at_ms = timestamps.min();
     }
 }
 
@@ -86,63 +86,67 @@ impl Position {
     }
 
     /// From where on a record is to be looked for that is yet to be read; `None` if nothing can be there.
-    pub fn unread(&self, log: Readable) -> Option<Offset> {
+    pub fn first_unread_offset(&self, log: ReadableRange) -> Option<Offset> {
         Some(self.offset.max(log.start)).filter(|next| *next < log.end)
     }
 
     /// The lag; the first record from [`Position::unread`] on was written at `written_at_ms`.
-    pub fn lag(&self, log: Readable, written_at_ms: Option<i64>) -> Lag {
-        let missed = log.start.saturating_sub(self.offset.max(0)).max(0);
+    pub fn lag(&self, log: ReadableRange, written_at_ms: Option<i64>) -> Lag {
+        let missed_records = log.start.saturating_sub(self.offset.max(0)).max(0);
         Lag {
             records: log.end - self.offset - self.completed,
-            missed,
-            unread_since_ms: written_at_ms,
+            missed_records,
+            oldest_unread_at_ms: written_at_ms,
         }
     }
 
     /// The lag if the log holds only transaction markers from [`Position::unread`] on. Many clients never commit those.
-    pub fn lag_before_markers(&self, log: Readable) -> Lag {
+    pub fn lag_before_markers(&self, log: ReadableRange) -> Lag {
         let lag = self.lag(log, None);
-        Lag { records: lag.missed, ..lag }
+        Lag { records: lag.missed_records, ..lag }
     }
 }
 
-impl Progress {
+impl GroupProgress {
     /// The lag by topic; `None` where that of a partition is not known.
     pub fn lags(&self, lag_of: impl Fn(&Position) -> Option<Lag>) -> Vec<(Arc<str>, Option<Lag>)> {
         let topics = self.positions.chunk_by(|a, b| a.partition.topic == b.partition.topic);
-        let lag = |positions: &[Position]| {
-            positions.iter().map(&lag_of).try_fold(Lag::default(), |mut sum, lag| {
-                sum.add(lag?);
+        let topic_lag = |positions: &[Position]| {
+            positions.iter().map(&lag_of).try_fold(Lag::default(), |mut sum, topic_lag| {
+                sum.add(topic_lag?);
                 Some(sum)
             })
         };
-        topics.map(|all| (Arc::clone(&all[0].partition.topic), lag(all))).collect()
+        topics
+            .map(|topic_positions| {
+                (Arc::clone(&topic_positions[0].partition.topic), topic_lag(topic_positions))
+            })
+            .collect()
     }
 }
 
 impl Groups {
     /// How far each group has come.
-    pub fn progress(&self) -> Vec<Progress> {
+    pub fn progress(&self) -> Vec<GroupProgress> {
         self.groups
             .values()
             .map(|group| match group {
                 Group::Share(group) => group.progress(self.cluster.image()),
-                _ => group.progress(self.offsets.of(group.id()), self.cluster.image()),
+                _ => group.progress(self.offsets.group_offsets(group.id()), self.cluster.image()),
             })
             .collect()
     }
 }
 
 impl Group {
-    fn progress(&self, offsets: &GroupOffsets, image: &Image) -> Progress {
+    fn progress(&self, offsets: &GroupOffsets, image: &Image) -> GroupProgress {
         let positions = offsets.iter().map(|(partition, committed)| Position {
             partition: partition.clone(),
             topic_id: committed.topic_id,
             offset: committed.position(partition, image).0,
             completed: 0,
         });
-        Progress {
+        GroupProgress {
             group: Arc::clone(self.id()),
             kind: self.kind(),
             state: self.current_state(),
@@ -159,16 +163,16 @@ mod tests {
     use crate::metadata::{Partition, Record};
     use crate::{BrokerId, LeaderEpoch};
 
-    const LOG: Readable = Readable { start: 10, end: 30 };
+    const LOG: ReadableRange = ReadableRange { start: 10, end: 30 };
 
-    fn at(topic: &str, index: i32, offset: Offset) -> Position {
+    fn position_at(topic: &str, index: i32, offset: Offset) -> Position {
         let partition = TopicPartition::new(topic, index);
         Position { partition, topic_id: TopicId::ZERO, offset, completed: 0 }
     }
 
     #[test]
-    fn a_lag_is_what_lies_between_the_commit_and_the_end() {
-        for (committed, unread, records, missed) in [
+    fn lag_is_the_distance_from_committed_offset_to_high_watermark() {
+        for (committed, first_unread, records, missed_records) in [
             (20, Some(20), 10, 0),
             // Idle: all is read.
             (30, None, 0, 0),
@@ -177,31 +181,31 @@ mod tests {
             // The log was cut below it.
             (31, None, -1, 0),
         ] {
-            let position = at("t", 0, committed);
-            assert_eq!(position.unread(LOG), unread, "committed {committed}");
-            let expected = Lag { records, missed, unread_since_ms: None };
+            let position = position_at("t", 0, committed);
+            assert_eq!(position.first_unread_offset(LOG), first_unread, "committed {committed}");
+            let expected = Lag { records, missed_records, oldest_unread_at_ms: None };
             assert_eq!(position.lag(LOG, None), expected, "committed {committed}");
         }
-        let empty = Readable { start: 30, end: 30 };
-        assert_eq!(at("t", 0, 20).unread(empty), None);
+        let empty = ReadableRange { start: 30, end: 30 };
+        assert_eq!(position_at("t", 0, 20).first_unread_offset(empty), None);
         assert_eq!(
-            [0, 29, 30].map(|offset| at("t", 0, offset).lag(empty, None).missed),
+            [0, 29, 30].map(|offset| position_at("t", 0, offset).lag(empty, None).missed_records),
             [30, 1, 0]
         );
     }
 
     #[test]
-    fn lags_are_told_by_topic_and_the_oldest_record_counts() {
+    fn lag_is_summed_by_topic_and_keeps_the_oldest_timestamp() {
         let positions = vec![
-            at("a", 0, 20),
-            at("a", 1, 25),
-            at("b", 0, 30),
-            at("c", 0, 1),
-            at("d", 0, 7),
-            at("d", 1, 8),
+            position_at("a", 0, 20),
+            position_at("a", 1, 25),
+            position_at("b", 0, 30),
+            position_at("c", 0, 1),
+            position_at("d", 0, 7),
+            position_at("d", 1, 8),
         ];
         let (state, members, committed_at_ms) = (GroupState::Empty, 0, Some(7));
-        let progress = Progress {
+        let progress = GroupProgress {
             group: "g".into(),
             kind: crate::group::GroupType::Classic,
             state,
@@ -210,21 +214,23 @@ mod tests {
             positions,
         };
         let lags = progress.lags(|position| {
-            let written = position.unread(LOG).map(|offset| 1000 - offset);
-            (*position.partition.topic != *"c").then(|| position.lag(LOG, written))
+            let written_at_ms = position.first_unread_offset(LOG).map(|offset| 1000 - offset);
+            (*position.partition.topic != *"c").then(|| position.lag(LOG, written_at_ms))
         });
-        let lag = |records, missed, unread_since_ms| Some(Lag { records, missed, unread_since_ms });
+        let known_lag = |records, missed_records, oldest_unread_at_ms| {
+            Some(Lag { records, missed_records, oldest_unread_at_ms })
+        };
         let expected: [(Arc<str>, Option<Lag>); 4] = [
-            ("a".into(), lag(15, 0, Some(975))),
-            ("b".into(), lag(0, 0, None)),
+            ("a".into(), known_lag(15, 0, Some(975))),
+            ("b".into(), known_lag(0, 0, None)),
             ("c".into(), None),
-            ("d".into(), lag(45, 5, Some(990))),
+            ("d".into(), known_lag(45, 5, Some(990))),
         ];
         assert_eq!(lags, expected);
     }
 
     #[test]
-    fn a_topic_that_was_deleted_and_created_again_is_another_one() {
+    fn position_does_not_apply_to_a_recreated_topic() {
         let topic_id = wire::Uuid([7; 16]);
         let partition = Partition {
             leader: Some(BrokerId(1)),
@@ -242,15 +248,19 @@ mod tests {
             Record::Topic { id: topic_id, name: "t".into() },
             Record::Partition { topic_id, index: 0, partition },
         ]);
-        assert!(at("t", 0, 5).exists(&image));
-        assert!(Position { topic_id, ..at("t", 0, 5) }.exists(&image));
-        assert!(!Position { topic_id: wire::Uuid([8; 16]), ..at("t", 0, 5) }.exists(&image));
-        assert!(!at("t", 1, 5).exists(&image) && !at("gone", 0, 5).exists(&image));
+        assert!(position_at("t", 0, 5).exists(&image));
+        assert!(Position { topic_id, ..position_at("t", 0, 5) }.exists(&image));
+        assert!(
+            !Position { topic_id: wire::Uuid([8; 16]), ..position_at("t", 0, 5) }.exists(&image)
+        );
+        assert!(
+            !position_at("t", 1, 5).exists(&image) && !position_at("gone", 0, 5).exists(&image)
+        );
     }
 
     #[test]
-    fn trailing_markers_are_no_lag() {
-        assert_eq!(at("t", 0, 29).lag_before_markers(LOG), Lag::default());
-        assert_eq!(at("t", 0, 4).lag_before_markers(LOG).records, 6);
+    fn trailing_markers_do_not_count_as_lag() {
+        assert_eq!(position_at("t", 0, 29).lag_before_markers(LOG), Lag::default());
+        assert_eq!(position_at("t", 0, 4).lag_before_markers(LOG).records, 6);
     }
 }

@@ -48,16 +48,16 @@ pub use budget::RetainedMemory;
 pub use cluster::ClusterView;
 pub use error::GroupError;
 pub use incremental::{Caller, HeartbeatError, Principal, StreamsReply};
-pub use lag::{Lag, Position, Progress, Readable};
+pub use lag::{GroupProgress, Lag, Position, ReadableRange};
 pub use records::{EncodedRecord, RecordError};
 pub use reply::{
-    CommitReply, DeletedOffsets, Description, FetchedOffset, GroupState, GroupType, JoinReply,
-    JoinedMember, LastReset, LeaveReply, Listed, MemberDescription, OffsetMove, Reply, ResetReply,
-    SyncReply,
+    CommitReply, DeleteOffsetsReply, FetchedOffset, GroupDescription, GroupListing, GroupState,
+    GroupType, JoinReply, JoinedMember, LastReset, LeaveReply, MemberDescription, OffsetMove,
+    Reply, ResetReply, SyncReply,
 };
 pub use request::{
     CommitRequest, DeleteOffsetsRequest, HeartbeatRequest, JoinRequest, LeaveRequest,
-    LeavingMember, MemberRef, OffsetToCommit, OffsetsWanted, Request, ResetMode, ResetRequest,
+    LeavingMember, MemberRef, OffsetSelection, OffsetToCommit, Request, ResetMode, ResetRequest,
     ResetTarget, SyncRequest,
 };
 
@@ -67,7 +67,7 @@ pub use typed::{ConsumerHeartbeat, DeleteGroup, StreamsHeartbeat, TypedRequest};
 use self::classic::ClassicGroup;
 use self::expire::Tombstones;
 use self::offset_store::OffsetStore;
-use self::protocol::{Group, Step};
+use self::protocol::{Group, StepContext};
 use self::records::{GroupRecord, GroupSnapshot};
 use crate::{Now, Token, TopicId};
 
@@ -92,7 +92,7 @@ pub struct GroupConfig {
     /// `__consumer_offsets` less the framing.
     pub max_batch_bytes: usize,
     /// Reset journals kept for one group, newest first.
-    pub max_resets_kept: usize,
+    pub max_journal_entries: usize,
 }
 
 impl Default for GroupConfig {
@@ -106,7 +106,7 @@ impl Default for GroupConfig {
             offset_metadata_max_bytes: 4096,
             offsets_retention: Duration::from_secs(7 * 24 * 3600),
             max_batch_bytes: 1_000_000,
-            max_resets_kept: 8,
+            max_journal_entries: 8,
         }
     }
 }
@@ -181,23 +181,25 @@ impl Groups {
             return Ok(());
         }
         match GroupRecord::decode(record)? {
-            Some(GroupRecord::Group { group, value: Some(stored) }) => self.restore(&group, stored),
+            Some(GroupRecord::Group { group, value: Some(snapshot) }) => {
+                self.restore(&group, snapshot)
+            }
             Some(GroupRecord::Encoded(record)) => self.replay_incremental(&record)?,
-            Some(record) => self.write(record),
+            Some(record) => self.apply_record(record),
             None => {}
         }
         Ok(())
     }
 
     /// The log is read: starts the timers of the restored members.
-    pub fn loaded(&mut self, now: Now) -> Effects {
+    pub fn finish_loading(&mut self, now: Now) -> Effects {
         let ids: Vec<_> = self.groups.keys().cloned().collect();
         let mut records = Vec::new();
         let mut replies = Vec::new();
         for id in ids {
-            let (_, step) = self.with(&id, now, |group, step| group.start_timers(step));
-            records.extend(step.0);
-            replies.extend(step.1);
+            let (_, output) = self.with_group(&id, now, |group, output| group.start_timers(output));
+            records.extend(output.0);
+            replies.extend(output.1);
         }
         self.finish(records, replies)
     }
@@ -209,43 +211,44 @@ impl Groups {
             return self.finish(Vec::new(), vec![(token, reply)]);
         }
         let (mut records, mut replies) = self.apply_truncations(&request, now);
-        let (reply, gathered) = match request {
+        let (reply, output) = match request {
             Request::ConsumerHeartbeat(request, caller) => {
-                let (result, gathered) = self.consumer_heartbeat(&request, &caller, now);
-                (Some(Reply::ConsumerHeartbeat(result)), gathered)
+                let (result, output) = self.consumer_heartbeat(&request, &caller, now);
+                (Some(Reply::ConsumerHeartbeat(result)), output)
             }
             Request::StreamsHeartbeat(request, caller) => {
-                let (result, gathered) = self.streams_heartbeat(&request, &caller, now);
-                (Some(Reply::StreamsHeartbeat(result.map(Box::new))), gathered)
+                let (result, output) = self.streams_heartbeat(&request, &caller, now);
+                (Some(Reply::StreamsHeartbeat(result.map(Box::new))), output)
             }
             Request::Join(request) => (None, self.join(token, &request, now)),
             Request::Sync(request) => self.sync(token, request, now),
             Request::Leave(request) => self.leave(&request, now),
             Request::Commit(request) => self.commit(&request, now),
             Request::DeleteOffsets(request) => {
-                let (done, gathered) = self.existing(&request.group.clone(), now, |group, step| {
-                    group.delete_offsets(&request, step)
-                });
-                (Some(Reply::DeleteOffsets(done)), gathered)
+                let (result, output) =
+                    self.with_existing_group(&request.group.clone(), now, |group, step| {
+                        group.delete_offsets(&request, step)
+                    });
+                (Some(Reply::DeleteOffsets(result)), output)
             }
             Request::DeleteGroup(id) if self.is_share_group(&id) => {
-                let (result, gathered) = self.delete_share_group(&id, now);
-                (Some(Reply::DeleteGroup(result)), gathered)
+                let (result, output) = self.delete_share_group(&id, now);
+                (Some(Reply::DeleteGroup(result)), output)
             }
             Request::DeleteGroup(id) => {
-                let (done, gathered) = self.existing(&id, now, |group, step| {
+                let (result, output) = self.with_existing_group(&id, now, |group, step| {
                     step.records = group.delete(&step.offsets.including_pending(&id))?;
                     Ok(())
                 });
-                (Some(Reply::DeleteGroup(done)), gathered)
+                (Some(Reply::DeleteGroup(result)), output)
             }
             Request::Reset(request) => {
-                let (done, gathered) = self.reset(&request, now);
-                (Some(Reply::Reset(done)), gathered)
+                let (result, output) = self.reset(&request, now);
+                (Some(Reply::Reset(result)), output)
             }
         };
-        records.extend(gathered.0);
-        replies.extend(gathered.1.into_iter().chain(reply.map(|reply| (token, reply))));
+        records.extend(output.0);
+        replies.extend(output.1.into_iter().chain(reply.map(|reply| (token, reply))));
         self.finish(records, replies)
     }
 
@@ -254,13 +257,14 @@ impl Groups {
     /// # Errors
     /// When it is no member of this generation, or has to join again.
     pub fn heartbeat(&mut self, request: &HeartbeatRequest, now: Now) -> Result<(), GroupError> {
-        self.check_group(&request.group).map_err(to_member)?;
-        let (alive, _) =
-            self.touch(&request.group, now, |group, step| group.classic_heartbeat(request, step));
-        if alive.is_ok() && self.has_outdated_members(&request.group, now) {
+        self.check_group(&request.group).map_err(to_member_error)?;
+        let (result, _) = self.mutate_group(&request.group, now, |group, step| {
+            group.classic_heartbeat(request, step)
+        });
+        if result.is_ok() && self.has_outdated_members(&request.group, now) {
             return Err(GroupError::RebalanceInProgress);
         }
-        alive
+        result
     }
 
     /// When [`Groups::tick`] should be called next, in monotonic time. Ticking early or late is
@@ -278,23 +282,23 @@ impl Groups {
         for id in due {
             // A share group can fill a batch on its own.
             let limit = if self.is_share_group(&id) { 0 } else { self.config.max_batch_bytes / 2 };
-            if GroupRecord::sizes(&records) > limit {
+            if GroupRecord::total_size(&records) > limit {
                 break; // The rest stays due.
             }
             // What is due is done whenever a group is looked at.
-            let (_, step) = self.with(&id, now, |_, _| ());
-            records.extend(step.0);
-            replies.extend(step.1);
+            let (_, output) = self.with_group(&id, now, |_, _| ());
+            records.extend(output.0);
+            replies.extend(output.1);
         }
         self.finish(records, replies)
     }
 
     /// Has time stand still after the fact: for `pause` until now nothing could be written, and members may have been
     /// refused. Nobody is dropped for that. Call it before anything else once the log takes records again.
-    pub fn put_off(&mut self, pause: Duration, now: Now) {
+    pub fn extend_deadlines(&mut self, pause: Duration, now: Now) {
         let ids: Vec<_> = self.timers.iter().map(|(_, id)| Arc::clone(id)).collect();
         for id in ids {
-            self.touch(&id, now, |group, step| group.extend_timers(pause, step));
+            self.mutate_group(&id, now, |group, step| group.extend_timers(pause, step));
         }
     }
 
@@ -302,43 +306,50 @@ impl Groups {
     /// `offsets.retention.check.interval.ms` (10 minutes); when it returns `true`, the batch was full
     /// and there is more to remove: call it again.
     pub fn expire(&mut self, now: Now) -> (Effects, bool) {
-        let mut out = Tombstones::new(&self.config);
+        let mut tombstones = Tombstones::new(&self.config);
         for group in self.groups.values() {
-            if out.full {
+            if tombstones.full {
                 break;
             }
-            if group.as_share().is_none() && self.offsets.pending.of(group.id()).next().is_none() {
-                group.expire(self.offsets.of(group.id()), now, &self.config, &mut out);
+            if group.as_share().is_none()
+                && self.offsets.pending.group_offsets(group.id()).next().is_none()
+            {
+                group.expire(
+                    self.offsets.group_offsets(group.id()),
+                    now,
+                    &self.config,
+                    &mut tombstones,
+                );
             }
         }
-        (self.finish_tombstones(out.records), out.full)
+        (self.finish_tombstones(tombstones.records), tombstones.full)
     }
 
     /// Removes the offsets of deleted topics. When it returns `true`, call it again with the same
     /// topics.
-    pub fn topics_deleted(&mut self, topics: &[(Arc<str>, TopicId)]) -> (Effects, bool) {
+    pub fn remove_deleted_topics(&mut self, topics: &[(Arc<str>, TopicId)]) -> (Effects, bool) {
         if let Some(effects) = self.remove_share_topics(topics) {
             return (effects, true);
         }
-        let mut out = Tombstones::new(&self.config);
+        let mut tombstones = Tombstones::new(&self.config);
         for group in self.groups.values() {
             let offsets = self.offsets.including_pending(group.id());
             for (topic, id) in topics {
-                group.forget_topic(&offsets, topic, *id, &mut out);
+                group.delete_topic_offsets(&offsets, topic, *id, &mut tombstones);
             }
         }
-        (self.finish_tombstones(out.records), out.full)
+        (self.finish_tombstones(tombstones.records), tombstones.full)
     }
 
     /// What a classic group looks like; `None` if it does not exist (DescribeGroups answers state `Dead`,
     /// from version 6 on `GROUP_ID_NOT_FOUND`).
-    pub fn describe(&self, group: &str) -> Option<Description> {
+    pub fn describe(&self, group: &str) -> Option<GroupDescription> {
         self.groups.get(group).and_then(Group::as_classic).map(ClassicGroup::describe)
     }
 
     /// All groups. The host filters by state and type.
-    pub fn list(&self) -> Vec<Listed> {
-        self.groups.values().map(Group::listed).collect()
+    pub fn list(&self) -> Vec<GroupListing> {
+        self.groups.values().map(Group::listing).collect()
     }
 
     /// What members take in memory with what they have brought and were given, about.
@@ -348,14 +359,14 @@ impl Groups {
 }
 
 /// Records and replies of a step.
-type Gathered = (Vec<GroupRecord>, Vec<(Token, Reply)>);
+type StepOutput = (Vec<GroupRecord>, Vec<(Token, Reply)>);
 
 /// Requests whose group may have to be made, or is not there.
 impl Groups {
-    fn join(&mut self, token: Token, request: &JoinRequest, now: Now) -> Gathered {
+    fn join(&mut self, token: Token, request: &JoinRequest, now: Now) -> StepOutput {
         let group = self.groups.get(&request.group);
         let is_new = group.is_none();
-        let refused = match request.check(&self.config) {
+        let rejection = match request.check(&self.config) {
             Err(error) => Some(error),
             Ok(()) if self.is_share_group(&request.group) => {
                 Some(GroupError::InconsistentGroupProtocol)
@@ -366,14 +377,14 @@ impl Groups {
             {
                 None
             }
-            Ok(()) => request.lacks_room(group, &self.config),
+            Ok(()) => request.check_capacity(group, &self.config),
         };
-        if let Some(error) = refused {
-            let reply = JoinReply::refused(error, Arc::clone(&request.member_id));
+        if let Some(error) = rejection {
+            let reply = JoinReply::error(error, Arc::clone(&request.member_id));
             return (Vec::new(), vec![(token, Reply::Join(reply))]);
         }
         self.group_mut(&request.group);
-        let ((), gathered) = self.with(&request.group, now, |group, step| {
+        let ((), output) = self.with_group(&request.group, now, |group, step| {
             if request.member_id.is_empty() {
                 group.convert_empty_to_classic(step);
             }
@@ -382,15 +393,20 @@ impl Groups {
                 Group::Consumer(group) => group.join_incremental(request, step),
                 Group::Streams(_) | Group::Share(_) => Err(GroupError::InconsistentGroupProtocol),
             };
-            let rejected = |error| JoinReply::refused(error, Arc::clone(&request.member_id));
+            let rejected = |error| JoinReply::error(error, Arc::clone(&request.member_id));
             step.reply(token, Reply::Join(result.unwrap_or_else(rejected)));
         });
-        gathered
+        output
     }
 
-    fn sync(&mut self, token: Token, request: SyncRequest, now: Now) -> (Option<Reply>, Gathered) {
+    fn sync(
+        &mut self,
+        token: Token,
+        request: SyncRequest,
+        now: Now,
+    ) -> (Option<Reply>, StepOutput) {
         let id = Arc::clone(&request.group);
-        let (parked, gathered) = self.of_member(&id, now, |group, step| {
+        let (result, output) = self.with_member_group(&id, now, |group, step| {
             match group {
                 Group::Classic(group) => group.sync(token, request, step),
                 Group::Consumer(group) => {
@@ -400,17 +416,18 @@ impl Groups {
             }
             Ok(())
         });
-        (parked.err().map(|error| Reply::Sync(Err(error))), gathered)
+        (result.err().map(|error| Reply::Sync(Err(error))), output)
     }
 
-    fn leave(&mut self, request: &LeaveRequest, now: Now) -> (Option<Reply>, Gathered) {
-        let (done, gathered) = self.of_member(&request.group, now, |group, step| match group {
-            Group::Classic(group) => Ok(group.leave(request, step)),
-            Group::Consumer(group) => Ok(group.leave(request, step.now)),
-            Group::Streams(group) => Ok(group.leave(request, step.now)),
-            Group::Share(_) => Err(GroupError::UnknownMemberId),
-        });
-        let reply = done.unwrap_or_else(|error| {
+    fn leave(&mut self, request: &LeaveRequest, now: Now) -> (Option<Reply>, StepOutput) {
+        let (result, output) =
+            self.with_member_group(&request.group, now, |group, step| match group {
+                Group::Classic(group) => Ok(group.leave(request, step)),
+                Group::Consumer(group) => Ok(group.leave(request, step.now)),
+                Group::Streams(group) => Ok(group.leave(request, step.now)),
+                Group::Share(_) => Err(GroupError::UnknownMemberId),
+            });
+        let reply = result.unwrap_or_else(|error| {
             if error == GroupError::InvalidGroupId {
                 return LeaveReply { error: Some(error), members: Vec::new() };
             }
@@ -418,75 +435,76 @@ impl Groups {
             let members = request.members.iter().map(|member| (member.clone(), Some(error)));
             LeaveReply { error: None, members: members.collect() }
         });
-        (Some(Reply::Leave(reply)), gathered)
+        (Some(Reply::Leave(reply)), output)
     }
 
-    fn commit(&mut self, request: &CommitRequest, now: Now) -> (Option<Reply>, Gathered) {
-        let (reply, gathered) = if self.groups.contains_key(&request.group) {
-            self.with(&request.group, now, |group, step| {
+    fn commit(&mut self, request: &CommitRequest, now: Now) -> (Option<Reply>, StepOutput) {
+        let (reply, output) = if self.groups.contains_key(&request.group) {
+            self.with_group(&request.group, now, |group, step| {
                 match group.check_commit(request, step.now) {
                     Ok(()) => group.commit(request, step),
-                    Err(error) => CommitReply::refused(request, error),
+                    Err(error) => CommitReply::error(request, error),
                 }
             })
         } else if request.member.generation >= 0 {
             let error = GroupError::GroupIdNotFound;
-            (CommitReply::refused(request, error), Gathered::default())
+            (CommitReply::error(request, error), StepOutput::default())
         } else {
             // A group that only stores offsets comes to be with its first one.
             let mut step = self.new_step(now);
             let reply = Group::for_offsets(&request.group).commit(request, &mut step);
             (reply, (step.records, step.replies))
         };
-        (Some(Reply::Commit(reply)), gathered)
+        (Some(Reply::Commit(reply)), output)
     }
 
     fn reset(
         &mut self,
         request: &ResetRequest,
         now: Now,
-    ) -> (Result<ResetReply, GroupError>, Gathered) {
+    ) -> (Result<ResetReply, GroupError>, StepOutput) {
         if self.is_share_group(&request.group) {
             return self.reset_share_group(request, now);
         }
         if let Err(error) = request.check(&self.config) {
-            return (Err(error), Gathered::default());
+            return (Err(error), StepOutput::default());
         }
         let group = self.groups.get(&request.group);
-        if let Some(done) = group.and_then(|group| group.header().reset_done(&request.token)) {
-            return (Ok(done), Gathered::default());
+        if let Some(reply) = group.and_then(|group| group.header().completed_reset(&request.token))
+        {
+            return (Ok(reply), StepOutput::default());
         }
         if group.is_none() {
             if request.must_exist {
-                return (Err(GroupError::GroupIdNotFound), Gathered::default());
+                return (Err(GroupError::GroupIdNotFound), StepOutput::default());
             }
             let mut step = self.new_step(now);
-            let done = Group::for_offsets(&request.group).reset(request, &mut step);
-            return (done, (step.records, step.replies));
+            let reply = Group::for_offsets(&request.group).reset(request, &mut step);
+            return (reply, (step.records, step.replies));
         }
-        self.with(&request.group, now, |group, step| group.reset(request, step))
+        self.with_group(&request.group, now, |group, step| group.reset(request, step))
     }
 
     /// For requests of members: without the group there are none.
-    fn of_member<T>(
+    fn with_member_group<T>(
         &mut self,
         id: &Arc<str>,
         now: Now,
-        act: impl FnOnce(&mut Group, &mut Step<'_>) -> Result<T, GroupError>,
-    ) -> (Result<T, GroupError>, Gathered) {
-        let (done, gathered) = self.existing(id, now, act);
-        (done.map_err(to_member), gathered)
+        operation: impl FnOnce(&mut Group, &mut StepContext<'_>) -> Result<T, GroupError>,
+    ) -> (Result<T, GroupError>, StepOutput) {
+        let (result, output) = self.with_existing_group(id, now, operation);
+        (result.map_err(to_member_error), output)
     }
 
-    fn existing<T>(
+    fn with_existing_group<T>(
         &mut self,
         id: &Arc<str>,
         now: Now,
-        act: impl FnOnce(&mut Group, &mut Step<'_>) -> Result<T, GroupError>,
-    ) -> (Result<T, GroupError>, Gathered) {
+        operation: impl FnOnce(&mut Group, &mut StepContext<'_>) -> Result<T, GroupError>,
+    ) -> (Result<T, GroupError>, StepOutput) {
         match self.check_group(id) {
-            Ok(()) => self.with(id, now, act),
-            Err(error) => (Err(error), Gathered::default()),
+            Ok(()) => self.with_group(id, now, operation),
+            Err(error) => (Err(error), StepOutput::default()),
         }
     }
 
@@ -502,7 +520,7 @@ impl Groups {
 }
 
 /// What a member is told: without the group there are none.
-fn to_member(error: GroupError) -> GroupError {
+fn to_member_error(error: GroupError) -> GroupError {
     match error {
         GroupError::GroupIdNotFound => GroupError::UnknownMemberId,
         other => other,
@@ -511,8 +529,8 @@ fn to_member(error: GroupError) -> GroupError {
 
 /// How a group is reached, and what follows.
 impl Groups {
-    fn new_step(&self, now: Now) -> Step<'_> {
-        Step {
+    fn new_step(&self, now: Now) -> StepContext<'_> {
+        StepContext {
             now,
             config: &self.config,
             cluster: &*self.cluster,
@@ -531,27 +549,27 @@ impl Groups {
     }
 
     /// Has a group become what was stored.
-    fn restore(&mut self, id: &Arc<str>, stored: GroupSnapshot) {
+    fn restore(&mut self, id: &Arc<str>, snapshot: GroupSnapshot) {
         let group = self.group_mut(id);
-        let before = group.member_bytes();
+        let bytes_before = group.member_bytes();
         if group.as_share().is_none() {
-            let restored = ClassicGroup::restore(group.header_mut().take_durable(), stored);
+            let restored = ClassicGroup::restore(group.header_mut().take_durable(), snapshot);
             *group = Group::Classic(Box::new(restored));
         }
-        let after = group.member_bytes();
-        self.member_bytes = self.member_bytes - before + after;
+        let bytes_after = group.member_bytes();
+        self.member_bytes = self.member_bytes - bytes_before + bytes_after;
     }
 
     /// Lets a group act, then do what is due.
-    fn with<T>(
+    fn with_group<T>(
         &mut self,
         id: &Arc<str>,
         now: Now,
-        act: impl FnOnce(&mut Group, &mut Step<'_>) -> T,
-    ) -> (T, Gathered) {
-        self.touch(id, now, |group, step| {
-            let result = act(group, step);
-            if group.header().wake.is_some_and(|wake| wake <= now.tick) {
+        operation: impl FnOnce(&mut Group, &mut StepContext<'_>) -> T,
+    ) -> (T, StepOutput) {
+        self.mutate_group(id, now, |group, step| {
+            let result = operation(group, step);
+            if group.header().wake.is_some_and(|wakeup_at| wakeup_at <= now.tick) {
                 group.run_timers(step);
             }
             group.flush(step);
@@ -561,13 +579,13 @@ impl Groups {
     }
 
     /// Lets a group act, and keeps its timer.
-    fn touch<T>(
+    fn mutate_group<T>(
         &mut self,
         id: &Arc<str>,
         now: Now,
-        act: impl FnOnce(&mut Group, &mut Step<'_>) -> T,
-    ) -> (T, Gathered) {
-        let mut step = Step {
+        operation: impl FnOnce(&mut Group, &mut StepContext<'_>) -> T,
+    ) -> (T, StepOutput) {
+        let mut step = StepContext {
             now,
             config: &self.config,
             cluster: &*self.cluster,
@@ -577,16 +595,16 @@ impl Groups {
             replies: Vec::new(),
         };
         let group = self.groups.get_mut(id).expect("the caller has looked it up");
-        let (before, bytes_before) = (group.header().wake, group.member_bytes());
-        let result = act(group, &mut step);
+        let (previous_wakeup, bytes_before) = (group.header().wake, group.member_bytes());
+        let result = operation(group, &mut step);
         group.flush(&mut step);
         self.member_bytes = self.member_bytes - bytes_before + group.member_bytes();
-        if group.header().wake != before {
-            if let Some(before) = before {
-                self.timers.remove(&(before, Arc::clone(id)));
+        if group.header().wake != previous_wakeup {
+            if let Some(previous_wakeup) = previous_wakeup {
+                self.timers.remove(&(previous_wakeup, Arc::clone(id)));
             }
-            if let Some(wake) = group.header().wake {
-                self.timers.insert((wake, Arc::clone(id)));
+            if let Some(wakeup_at) = group.header().wake {
+                self.timers.insert((wakeup_at, Arc::clone(id)));
             }
         }
         (result, (step.records, step.replies))
@@ -600,7 +618,7 @@ impl Groups {
             self.offsets.begin_batch(&records);
         }
         for record in records {
-            self.write(record);
+            self.apply_record(record);
         }
         Effects { records: encoded, replies }
     }
@@ -610,7 +628,7 @@ impl Groups {
     }
 
     /// Applies a record that is not part of an open transaction.
-    fn write(&mut self, record: GroupRecord) {
+    fn apply_record(&mut self, record: GroupRecord) {
         if let GroupRecord::Offset { group, partition, .. } = &record {
             self.offsets.pending.discard(group, partition);
         }
@@ -623,16 +641,16 @@ impl Groups {
             GroupRecord::Offset { group, partition, committed: None } => {
                 self.offsets.remove(&group, &partition);
             }
-            GroupRecord::Group { group, value: Some(stored) } => {
+            GroupRecord::Group { group, value: Some(snapshot) } => {
                 if !self.groups.contains_key(&group) {
-                    self.restore(&group, stored);
+                    self.restore(&group, snapshot);
                 }
             }
             GroupRecord::Encoded(_) => {}
             GroupRecord::Group { group, value: None } if self.is_share_group(&group) => {}
-            GroupRecord::Group { group, value: None } => self.forget_group(&group),
+            GroupRecord::Group { group, value: None } => self.remove_group(&group),
             GroupRecord::Reset { group, value: Some(reset), .. } => {
-                self.change_journal(&group, |group| group.put_reset(reset));
+                self.change_journal(&group, |group| group.add_journal_entry(reset));
             }
             GroupRecord::Reset { group, token, value: None } => {
                 if self.groups.contains_key(&group) {
@@ -644,24 +662,24 @@ impl Groups {
 
     /// The group's membership is over. Offsets that were not deleted stay, as of a group that only
     /// stores offsets.
-    fn forget_group(&mut self, id: &Arc<str>) {
+    fn remove_group(&mut self, id: &Arc<str>) {
         let Some(group) = self.groups.get_mut(id) else { return };
         assert!(
             group.as_classic().is_none_or(|it| it.members.is_empty())
                 || group.header().wake.is_none(),
             "only empty groups are deleted"
         );
-        if let Some(wake) = group.header().wake {
-            self.timers.remove(&(wake, Arc::clone(id)));
+        if let Some(wakeup_at) = group.header().wake {
+            self.timers.remove(&(wakeup_at, Arc::clone(id)));
         }
         self.member_bytes -= group.member_bytes();
-        let mut rest = Group::for_offsets(id);
-        rest.header_mut().resets = std::mem::take(&mut group.header_mut().resets);
-        if self.offsets.of(id).is_empty() && rest.header().resets.is_empty() {
+        let mut offsets_only = Group::for_offsets(id);
+        offsets_only.header_mut().resets = std::mem::take(&mut group.header_mut().resets);
+        if self.offsets.group_offsets(id).is_empty() && offsets_only.header().resets.is_empty() {
             self.group_bytes -= budget::group_bytes(id);
             self.groups.remove(id);
         } else {
-            *group = rest;
+            *group = offsets_only;
         }
     }
 }

@@ -21,7 +21,7 @@ pub(super) fn offset_bytes(partition: &TopicPartition, metadata: &str) -> usize 
 
 /// An offset before a record changed it; `None` if there was none.
 #[derive(Debug)]
-struct Before {
+struct PreviousOffset {
     group: Arc<str>,
     partition: TopicPartition,
     offset: Option<CommittedOffset>,
@@ -35,7 +35,7 @@ pub(super) struct OffsetStore {
     /// Has no entry for a group without offsets.
     groups: BTreeMap<Arc<str>, GroupOffsets>,
     /// The values that each uncommitted batch replaced, oldest batch first.
-    uncommitted: VecDeque<Vec<Before>>,
+    uncommitted: VecDeque<Vec<PreviousOffset>>,
     pub(super) pending: PendingOffsets,
     bytes: usize,
 }
@@ -46,15 +46,15 @@ impl OffsetStore {
         self.bytes + self.pending.bytes
     }
 
-    pub(super) fn of(&self, group: &str) -> &GroupOffsets {
+    pub(super) fn group_offsets(&self, group: &str) -> &GroupOffsets {
         static EMPTY: GroupOffsets = GroupOffsets::new();
         self.groups.get(group).unwrap_or(&EMPTY)
     }
 
     /// A group's offsets including pending ones, all of which a deletion has to cover.
     pub(super) fn including_pending(&self, group: &str) -> Cow<'_, GroupOffsets> {
-        let mut all = Cow::Borrowed(self.of(group));
-        for (partition, offset) in self.pending.of(group) {
+        let mut all = Cow::Borrowed(self.group_offsets(group));
+        for (partition, offset) in self.pending.group_offsets(group) {
             all.to_mut().insert(partition.clone(), offset.clone());
         }
         all
@@ -64,7 +64,7 @@ impl OffsetStore {
     pub(super) fn unstable(&self, group: &str) -> BTreeSet<TopicPartition> {
         let in_flight = self.uncommitted.iter().flatten();
         let resolving = in_flight.filter(|it| it.was_pending && *it.group == *group);
-        let pending = self.pending.of(group).map(|(partition, _)| partition);
+        let pending = self.pending.group_offsets(group).map(|(partition, _)| partition);
         pending.chain(resolving.map(|it| &it.partition)).cloned().collect()
     }
 
@@ -94,9 +94,9 @@ impl OffsetStore {
     pub(super) fn begin_batch(&mut self, records: &[GroupRecord]) {
         let changed = records.iter().filter_map(|record| {
             let GroupRecord::Offset { group, partition, .. } = record else { return None };
-            let offset = self.of(group).get(partition).cloned();
+            let offset = self.group_offsets(group).get(partition).cloned();
             let was_pending = self.pending.contains(group, partition);
-            Some(Before {
+            Some(PreviousOffset {
                 group: Arc::clone(group),
                 partition: partition.clone(),
                 offset,
@@ -115,9 +115,11 @@ impl OffsetStore {
 
     pub(super) fn superseded(&self, group: &str) -> Superseded<'_> {
         let mut superseded = Superseded::new();
-        for before in self.uncommitted.iter().flatten().filter(|before| *before.group == *group) {
+        for previous in
+            self.uncommitted.iter().flatten().filter(|previous| *previous.group == *group)
+        {
             // The oldest write in flight replaced the replicated value.
-            superseded.entry(&before.partition).or_insert(before.offset.as_ref());
+            superseded.entry(&previous.partition).or_insert(previous.offset.as_ref());
         }
         superseded
     }

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use super::protocol::{Group, Step};
+use super::protocol::{Group, StepContext};
 use super::records::GroupRecord;
 use super::{
-    CommitReply, CommitRequest, DeleteOffsetsRequest, DeletedOffsets, GroupConfig, GroupError,
+    CommitReply, CommitRequest, DeleteOffsetsReply, DeleteOffsetsRequest, GroupConfig, GroupError,
     GroupState, OffsetToCommit,
 };
 use crate::metadata::Image;
@@ -41,35 +41,38 @@ impl CommittedOffset {
     }
 
     fn from_request(
-        asked: &OffsetToCommit,
+        to_commit: &OffsetToCommit,
         expires_at_ms: Option<i64>,
         image: &Image,
         now: Now,
     ) -> Self {
         Self {
-            offset: asked.offset,
+            offset: to_commit.offset,
             // The record version that holds an expiry has no room for it.
-            leader_epoch: if expires_at_ms.is_none() { asked.leader_epoch } else { -1 },
-            metadata: Arc::clone(&asked.metadata),
+            leader_epoch: if expires_at_ms.is_none() { to_commit.leader_epoch } else { -1 },
+            metadata: Arc::clone(&to_commit.metadata),
             committed_at_ms: now.wall_ms,
             expires_at_ms,
-            topic_id: asked.topic_id,
-            truncation_epoch: truncation_epoch(image, &asked.partition),
+            topic_id: to_commit.topic_id,
+            truncation_epoch: truncation_epoch(image, &to_commit.partition),
         }
     }
 }
 
 impl CommitReply {
     /// The same error for every partition.
-    pub(super) fn refused(request: &CommitRequest, error: GroupError) -> Self {
-        let partitions =
-            request.offsets.iter().map(|asked| (asked.partition.clone(), Some(error))).collect();
+    pub(super) fn error(request: &CommitRequest, error: GroupError) -> Self {
+        let partitions = request
+            .offsets
+            .iter()
+            .map(|to_commit| (to_commit.partition.clone(), Some(error)))
+            .collect();
         Self { partitions }
     }
 }
 
 /// Lengths are counted as Java counts them.
-pub(super) fn too_long(metadata: &str, config: &GroupConfig) -> bool {
+pub(super) fn is_metadata_too_long(metadata: &str, config: &GroupConfig) -> bool {
     metadata.len() > config.offset_metadata_max_bytes
         && metadata.encode_utf16().count() > config.offset_metadata_max_bytes
 }
@@ -81,17 +84,23 @@ pub(super) fn commit_records(
     image: &Image,
     now: Now,
 ) -> (CommitReply, Vec<GroupRecord>) {
-    let expires = request.retention_ms.map(|ms| now.wall_ms.saturating_add(ms));
+    let expires_at_ms = request.retention_ms.map(|ms| now.wall_ms.saturating_add(ms));
     let mut partitions = Vec::with_capacity(request.offsets.len());
     let mut records = Vec::with_capacity(request.offsets.len());
-    for asked in &request.offsets {
-        let error = too_long(&asked.metadata, config).then_some(GroupError::OffsetMetadataTooLarge);
-        partitions.push((asked.partition.clone(), error));
+    for to_commit in &request.offsets {
+        let error = is_metadata_too_long(&to_commit.metadata, config)
+            .then_some(GroupError::OffsetMetadataTooLarge);
+        partitions.push((to_commit.partition.clone(), error));
         if error.is_none() {
             records.push(GroupRecord::Offset {
                 group: Arc::clone(&request.group),
-                partition: asked.partition.clone(),
-                committed: Some(CommittedOffset::from_request(asked, expires, image, now)),
+                partition: to_commit.partition.clone(),
+                committed: Some(CommittedOffset::from_request(
+                    to_commit,
+                    expires_at_ms,
+                    image,
+                    now,
+                )),
             });
         }
     }
@@ -100,14 +109,18 @@ pub(super) fn commit_records(
 
 impl Group {
     /// Writes the offsets of an admitted commit: all that are acceptable, or none if they do not fit.
-    pub(super) fn commit(&mut self, request: &CommitRequest, step: &mut Step<'_>) -> CommitReply {
+    pub(super) fn commit(
+        &mut self,
+        request: &CommitRequest,
+        step: &mut StepContext<'_>,
+    ) -> CommitReply {
         let (reply, mut records) =
             commit_records(request, step.config, step.cluster.image(), step.now);
         if request.member.generation >= 0 {
-            records.extend(self.header_mut().note_overwritten(request));
+            records.extend(self.header_mut().detect_overwrite(request));
         }
-        if !GroupRecord::fit(&records, step.config) {
-            return CommitReply::refused(request, GroupError::InvalidCommitOffsetSize);
+        if !GroupRecord::all_fit(&records, step.config) {
+            return CommitReply::error(request, GroupError::InvalidCommitOffsetSize);
         }
         step.records.append(&mut records);
         reply
@@ -116,8 +129,8 @@ impl Group {
     pub(super) fn delete_offsets(
         &self,
         request: &DeleteOffsetsRequest,
-        step: &mut Step<'_>,
-    ) -> Result<DeletedOffsets, GroupError> {
+        step: &mut StepContext<'_>,
+    ) -> Result<DeleteOffsetsReply, GroupError> {
         if self
             .as_classic()
             .is_some_and(|it| it.state != GroupState::Empty && !it.uses_consumer_protocol())
@@ -131,13 +144,13 @@ impl Group {
                 partitions.push((partition.clone(), Some(error)));
                 continue;
             }
-            if step.offsets.of(self.id()).contains_key(partition)
+            if step.offsets.group_offsets(self.id()).contains_key(partition)
                 || step.offsets.pending.contains(self.id(), partition)
             {
                 step.records.push(GroupRecord::offset_tombstone(self.id(), partition));
             }
             partitions.push((partition.clone(), None));
         }
-        Ok(DeletedOffsets { partitions })
+        Ok(DeleteOffsetsReply { partitions })
     }
 }

@@ -26,7 +26,7 @@ pub(super) struct PendingOffsets {
 
 impl PendingOffsets {
     /// The newest pending offset of each partition.
-    pub(super) fn of(
+    pub(super) fn group_offsets(
         &self,
         group: &str,
     ) -> impl Iterator<Item = (&TopicPartition, &CommittedOffset)> {
@@ -61,7 +61,7 @@ impl PendingOffsets {
     }
 
     /// The offsets that take effect if a producer commits.
-    pub(super) fn records_of(&self, producer_id: i64) -> Vec<GroupRecord> {
+    pub(super) fn commit_records(&self, producer_id: i64) -> Vec<GroupRecord> {
         let keys = self.by_producer.get(&producer_id).into_iter().flat_map(BTreeMap::keys).cloned();
         let records = keys.filter_map(|(group, partition)| {
             let queue = self.by_group.get(&group)?.get(&partition)?;
@@ -77,9 +77,9 @@ impl PendingOffsets {
         {
             self.bytes -= bytes;
             self.update(&group, &partition, |queue| {
-                if let Some(at) = queue.iter().position(|(owner, _)| *owner == producer_id) {
-                    let from = if commit { 0 } else { at };
-                    queue.drain(from..=at);
+                if let Some(index) = queue.iter().position(|(owner, _)| *owner == producer_id) {
+                    let from = if commit { 0 } else { index };
+                    queue.drain(from..=index);
                 }
             });
         }

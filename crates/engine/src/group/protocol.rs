@@ -10,13 +10,13 @@ use super::incremental::{Consumer, IncrementalGroup, Streams};
 use super::offset_store::OffsetStore;
 use super::records::GroupRecord;
 use super::{
-    ClusterView, CommitRequest, GroupConfig, GroupError, GroupState, GroupType, HeartbeatRequest,
-    Listed, Reply, ShareGroup, Token,
+    ClusterView, CommitRequest, GroupConfig, GroupError, GroupListing, GroupState, GroupType,
+    HeartbeatRequest, Reply, ShareGroup, Token,
 };
 use crate::Now;
 
 /// What one step gathers.
-pub(super) struct Step<'a> {
+pub(super) struct StepContext<'a> {
     pub(super) now: Now,
     pub(super) config: &'a GroupConfig,
     pub(super) cluster: &'a dyn ClusterView,
@@ -26,7 +26,7 @@ pub(super) struct Step<'a> {
     pub(super) replies: Vec<(Token, Reply)>,
 }
 
-impl Step<'_> {
+impl StepContext<'_> {
     pub(super) fn reply(&mut self, token: Token, reply: Reply) {
         self.replies.push((token, reply));
     }
@@ -55,19 +55,19 @@ pub(super) trait GroupProtocol {
     fn member_bytes(&self) -> usize;
 
     /// Starts the timers of members that were loaded from the log.
-    fn start_timers(&mut self, step: &mut Step<'_>);
+    fn start_timers(&mut self, step: &mut StepContext<'_>);
     /// Extends all deadlines after a pause in which no request could be served.
-    fn extend_timers(&mut self, pause: Duration, step: &Step<'_>);
+    fn extend_timers(&mut self, pause: Duration, step: &StepContext<'_>);
     /// Runs the timers that have expired, and sets the next wake-up time.
-    fn run_timers(&mut self, step: &mut Step<'_>);
+    fn run_timers(&mut self, step: &mut StepContext<'_>);
     /// Moves buffered records and timers into the step and the header.
-    fn flush(&mut self, _step: &mut Step<'_>) {}
+    fn flush(&mut self, _step: &mut StepContext<'_>) {}
 
     /// Handles a Heartbeat of the classic protocol.
     fn classic_heartbeat(
         &mut self,
         _request: &HeartbeatRequest,
-        _step: &Step<'_>,
+        _step: &StepContext<'_>,
     ) -> Result<(), GroupError> {
         Err(GroupError::UnknownMemberId)
     }
@@ -84,7 +84,7 @@ pub(super) trait GroupProtocol {
         None
     }
     /// Removes all members and moves to `generation`, before committed offsets are replaced.
-    fn remove_members(&mut self, _generation: i32, _step: &mut Step<'_>) {}
+    fn remove_members(&mut self, _generation: i32, _step: &mut StepContext<'_>) {}
     /// Tombstones for the records that only this type has.
     fn tombstones(&self) -> Vec<GroupRecord> {
         Vec::new()
@@ -143,8 +143,8 @@ impl Group {
         if let Self::Share(group) = self { Some(group) } else { None }
     }
 
-    pub(super) fn listed(&self) -> Listed {
-        Listed {
+    pub(super) fn listing(&self) -> GroupListing {
+        GroupListing {
             kind: self.kind(),
             group: Arc::clone(self.id()),
             protocol_type: self.protocol_type(),

@@ -34,11 +34,11 @@ const RESET_KEY: i16 = 10_000;
 const RESET_VALUE: i16 = 0;
 /// The header with the id of the topic that an offset was committed for. Values have room for it from version 4 on,
 /// which many who read offsets here do not know: Burrow, and Kafka's own tools before 4.1.
-const TOPIC_ID: &[u8] = b"topic-id";
+const TOPIC_ID_HEADER: &[u8] = b"topic-id";
 /// The header with [`CommittedOffset::truncation_epoch`], if there is one.
-const TRUNCATION_EPOCH: &[u8] = b"truncation-epoch";
+const TRUNCATION_EPOCH_HEADER: &[u8] = b"truncation-epoch";
 /// What a record costs in its batch beside key, value and headers, at most.
-const FRAMING: usize = 24;
+const RECORD_OVERHEAD: usize = 24;
 
 /// One record to append.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -60,10 +60,11 @@ impl EncodedRecord {
     }
 
     /// A record of a batch; `None` if it has no key, as no record of ours.
-    pub fn read(record: &Record<'_>) -> Option<Self> {
+    pub fn from_record(record: &Record<'_>) -> Option<Self> {
         let header = |name: &[u8]| record.headers().find(|header| header.key == name)?.value;
-        let id: Option<[u8; 16]> = header(TOPIC_ID).and_then(|it| it.try_into().ok());
-        let epoch: Option<[u8; 4]> = header(TRUNCATION_EPOCH).and_then(|it| it.try_into().ok());
+        let id: Option<[u8; 16]> = header(TOPIC_ID_HEADER).and_then(|it| it.try_into().ok());
+        let epoch: Option<[u8; 4]> =
+            header(TRUNCATION_EPOCH_HEADER).and_then(|it| it.try_into().ok());
         Some(Self {
             key: Bytes::copy_from_slice(record.key?),
             value: record.value.map(Bytes::copy_from_slice),
@@ -78,11 +79,11 @@ impl EncodedRecord {
         let mut headers = Vec::new();
         if !topic_id.is_zero() {
             let id = Bytes::copy_from_slice(&topic_id.0);
-            headers.push((Bytes::from_static(TOPIC_ID), Some(id)));
+            headers.push((Bytes::from_static(TOPIC_ID_HEADER), Some(id)));
         }
         if let Some(epoch) = truncation_epoch {
             let epoch = Bytes::copy_from_slice(&epoch.0.to_be_bytes());
-            headers.push((Bytes::from_static(TRUNCATION_EPOCH), Some(epoch)));
+            headers.push((Bytes::from_static(TRUNCATION_EPOCH_HEADER), Some(epoch)));
         }
         NewRecord { timestamp, key: Some(key), value, headers }
     }
@@ -152,7 +153,7 @@ impl GroupRecord {
         Self::Offset { group: Arc::clone(group), partition, committed: None }
     }
 
-    pub(super) fn of_group(group: &ClassicGroup) -> Self {
+    pub(super) fn from_group(group: &ClassicGroup) -> Self {
         Self::Group { group: Arc::clone(&group.header.id), value: Some(group.snapshot()) }
     }
 
@@ -180,42 +181,46 @@ impl GroupRecord {
 
     /// Its bytes, at most; `usize::MAX` if it has a string that no record can hold.
     pub(super) fn size(&self) -> usize {
-        let mut sum = Sum(FRAMING + 2);
+        let mut counter = SizeCounter(RECORD_OVERHEAD + 2);
         match self {
             Self::Encoded(record) => {
-                sum.fixed(record.key.len() + record.value.as_ref().map_or(0, Bytes::len));
+                counter.fixed(record.key.len() + record.value.as_ref().map_or(0, Bytes::len));
             }
             Self::Offset { group, partition, committed } => {
-                sum.text(group).text(&partition.topic).fixed(4);
+                counter.string(group).string(&partition.topic).fixed(4);
                 if let Some(committed) = committed {
                     // With the headers.
-                    sum.text(&committed.metadata).fixed(60);
-                    sum.fixed(committed.truncation_epoch.map_or(0, |_| TRUNCATION_EPOCH.len() + 6));
+                    counter.string(&committed.metadata).fixed(60);
+                    counter.fixed(
+                        committed.truncation_epoch.map_or(0, |_| TRUNCATION_EPOCH_HEADER.len() + 6),
+                    );
                 }
             }
             Self::Group { group, value } => {
-                sum.text(group);
+                counter.string(group);
                 if let Some(value) = value {
-                    sum.text(&value.protocol_type).fixed(20);
-                    sum.text_opt(value.protocol.as_ref()).text_opt(value.leader.as_ref());
+                    counter.string(&value.protocol_type).fixed(20);
+                    counter
+                        .optional_string(value.protocol.as_ref())
+                        .optional_string(value.leader.as_ref());
                     for member in &value.members {
-                        sum.text(&member.id).text_opt(member.instance_id.as_ref());
-                        sum.text(&member.client_id).text(&member.client_host);
-                        sum.fixed(16 + member.subscription.len() + member.assignment.len());
+                        counter.string(&member.id).optional_string(member.instance_id.as_ref());
+                        counter.string(&member.client_id).string(&member.client_host);
+                        counter.fixed(16 + member.subscription.len() + member.assignment.len());
                     }
                 }
             }
             Self::Reset { group, token, value } => {
-                sum.text(group).text(token);
+                counter.string(group).string(token);
                 if let Some(value) = value {
-                    sum.fixed(20);
-                    for moved in &value.moves {
-                        sum.text(&moved.partition.topic).fixed(25);
+                    counter.fixed(20);
+                    for offset_move in &value.moves {
+                        counter.string(&offset_move.partition.topic).fixed(25);
                     }
                 }
             }
         }
-        sum.0
+        counter.0
     }
 
     pub(super) fn fits(&self, config: &GroupConfig) -> bool {
@@ -223,11 +228,11 @@ impl GroupRecord {
     }
 
     /// Whether these fit one batch.
-    pub(super) fn fit(records: &[Self], config: &GroupConfig) -> bool {
-        Self::sizes(records) <= config.max_batch_bytes
+    pub(super) fn all_fit(records: &[Self], config: &GroupConfig) -> bool {
+        Self::total_size(records) <= config.max_batch_bytes
     }
 
-    pub(super) fn sizes(records: &[Self]) -> usize {
+    pub(super) fn total_size(records: &[Self]) -> usize {
         records.iter().fold(0usize, |sum, record| sum.saturating_add(record.size()))
     }
 
@@ -247,14 +252,14 @@ impl GroupRecord {
                 };
                 let topic_id = committed.as_ref().map_or(TopicId::ZERO, |it| it.topic_id);
                 let value = committed.as_ref().map(encode_offset).transpose()?;
-                let key = versioned(*OFFSET_KEYS.end(), &key, 0)?;
+                let key = encode_versioned(*OFFSET_KEYS.end(), &key, 0)?;
                 let truncation_epoch = committed.as_ref().and_then(|it| it.truncation_epoch);
                 Ok(EncodedRecord { key, value, topic_id, truncation_epoch })
             }
             Self::Group { group, value } => {
                 let key = GroupMetadataKey { group: Str::from(&**group), ..Default::default() };
                 let value = value.as_ref().map(encode_group).transpose()?;
-                let key = versioned(GROUP_KEY, &key, 0)?;
+                let key = encode_versioned(GROUP_KEY, &key, 0)?;
                 Ok(EncodedRecord::new(key, value))
             }
             Self::Reset { group, token, value } => {
@@ -276,16 +281,16 @@ impl GroupRecord {
         if OFFSET_KEYS.contains(&version) {
             let key = OffsetCommitKey::decode_exact(key.take_rest(), 0)?;
             let committed = value.map(|value| decode_offset(value, record)).transpose()?;
-            let partition = TopicPartition::new(shared(&key.topic), key.partition);
-            return Ok(Some(Self::Offset { group: shared(&key.group), partition, committed }));
+            let partition = TopicPartition::new(to_arc_str(&key.topic), key.partition);
+            return Ok(Some(Self::Offset { group: to_arc_str(&key.group), partition, committed }));
         }
         if version == GROUP_KEY {
             let key = GroupMetadataKey::decode_exact(key.take_rest(), 0)?;
             let value = value.map(decode_group).transpose()?;
-            return Ok(Some(Self::Group { group: shared(&key.group), value }));
+            return Ok(Some(Self::Group { group: to_arc_str(&key.group), value }));
         }
         if version == RESET_KEY {
-            let (group, token) = (shared(&key.str(false)?), shared(&key.str(false)?));
+            let (group, token) = (to_arc_str(&key.str(false)?), to_arc_str(&key.str(false)?));
             key.finish()?;
             let value = value.map(|value| decode_reset(&token, value)).transpose()?;
             return Ok(Some(Self::Reset { group, token, value }));
@@ -295,35 +300,35 @@ impl GroupRecord {
 }
 
 /// Adds up sizes.
-struct Sum(usize);
+struct SizeCounter(usize);
 
-impl Sum {
+impl SizeCounter {
     fn fixed(&mut self, bytes: usize) -> &mut Self {
         self.0 = self.0.saturating_add(bytes);
         self
     }
 
-    fn text(&mut self, text: &str) -> &mut Self {
-        self.fixed(if text.len() > i16::MAX as usize { usize::MAX } else { text.len() + 3 })
+    fn string(&mut self, string: &str) -> &mut Self {
+        self.fixed(if string.len() > i16::MAX as usize { usize::MAX } else { string.len() + 3 })
     }
 
-    fn text_opt(&mut self, text: Option<&Arc<str>>) -> &mut Self {
-        self.text(text.map_or("", |text| text))
+    fn optional_string(&mut self, string: Option<&Arc<str>>) -> &mut Self {
+        self.string(string.map_or("", |string| string))
     }
 }
 
-fn shared(text: &Str) -> Arc<str> {
-    Arc::from(text.as_str())
+fn to_arc_str(string: &Str) -> Arc<str> {
+    Arc::from(string.as_str())
 }
 
-pub(super) fn versioned(
+pub(super) fn encode_versioned(
     version: i16,
     message: &impl Message,
-    at: i16,
+    message_version: i16,
 ) -> Result<Bytes, EncodeError> {
     let mut w = Writer::new();
     w.i16(version);
-    message.encode(&mut w, at)?;
+    message.encode(&mut w, message_version)?;
     Ok(w.into_bytes())
 }
 
@@ -337,7 +342,7 @@ fn encode_offset(committed: &CommittedOffset) -> Result<Bytes, EncodeError> {
         expire_timestamp: committed.expires_at_ms.unwrap_or(-1),
         ..Default::default()
     };
-    versioned(version, &value, version)
+    encode_versioned(version, &value, version)
 }
 
 fn decode_offset(
@@ -350,7 +355,7 @@ fn decode_offset(
     Ok(CommittedOffset {
         offset: value.offset,
         leader_epoch: value.leader_epoch,
-        metadata: shared(&value.metadata),
+        metadata: to_arc_str(&value.metadata),
         committed_at_ms: value.commit_timestamp,
         expires_at_ms: Some(value.expire_timestamp).filter(|at| *at >= 0),
         // Kafka writes it into the value.
@@ -389,7 +394,7 @@ fn encode_group(group: &GroupSnapshot) -> Result<Bytes, EncodeError> {
         members: members.collect(),
         unknown: TaggedFields::EMPTY,
     };
-    versioned(VERSION, &value, VERSION)
+    encode_versioned(VERSION, &value, VERSION)
 }
 
 fn decode_group(mut value: Reader) -> Result<GroupSnapshot, RecordError> {
@@ -399,7 +404,7 @@ fn decode_group(mut value: Reader) -> Result<GroupSnapshot, RecordError> {
     let mut members = Vec::with_capacity(value.members.len());
     for member in &value.members {
         // Version 0 has no rebalance timeout of its own.
-        let rebalance = if version == 0 || member.rebalance_timeout < 0 {
+        let rebalance_timeout = if version == 0 || member.rebalance_timeout < 0 {
             member.session_timeout
         } else {
             member.rebalance_timeout
@@ -411,21 +416,21 @@ fn decode_group(mut value: Reader) -> Result<GroupSnapshot, RecordError> {
             return Err(RecordError(format!("duplicate member {}", member.member_id)));
         }
         members.push(MemberSnapshot {
-            id: shared(&member.member_id),
-            instance_id: instance.map(shared),
-            client_id: shared(&member.client_id),
-            client_host: shared(&member.client_host),
-            rebalance_timeout: duration(rebalance),
+            id: to_arc_str(&member.member_id),
+            instance_id: instance.map(to_arc_str),
+            client_id: to_arc_str(&member.client_id),
+            client_host: to_arc_str(&member.client_host),
+            rebalance_timeout: duration(rebalance_timeout),
             session_timeout: duration(member.session_timeout),
             subscription: member.subscription.clone(),
             assignment: member.assignment.clone(),
         });
     }
     Ok(GroupSnapshot {
-        protocol_type: shared(&value.protocol_type),
+        protocol_type: to_arc_str(&value.protocol_type),
         generation: value.generation,
-        protocol: value.protocol.as_ref().map(shared),
-        leader: value.leader.as_ref().map(shared),
+        protocol: value.protocol.as_ref().map(to_arc_str),
+        leader: value.leader.as_ref().map(to_arc_str),
         state_since_ms: value.current_state_timestamp,
         members,
     })
@@ -439,13 +444,13 @@ pub(super) fn encode_reset(reset: &Reset) -> Result<Bytes, EncodeError> {
     w.i16(RESET_VALUE);
     w.i32(reset.generation);
     w.i64(reset.at_ms);
-    w.array(false, &reset.moves, |w, moved| {
-        w.str(false, &moved.partition.topic)?;
-        w.i32(moved.partition.partition);
-        w.i64(moved.from);
-        w.i32(moved.from_leader_epoch);
-        w.i64(moved.to);
-        w.bool(reset.overwritten.contains(&moved.partition));
+    w.array(false, &reset.moves, |w, offset_move| {
+        w.str(false, &offset_move.partition.topic)?;
+        w.i32(offset_move.partition.partition);
+        w.i64(offset_move.from);
+        w.i32(offset_move.from_leader_epoch);
+        w.i64(offset_move.to);
+        w.bool(reset.overwritten.contains(&offset_move.partition));
         Ok(())
     })?;
     Ok(w.into_bytes())
@@ -459,8 +464,8 @@ pub(super) fn decode_reset(token: &Arc<str>, mut r: Reader) -> Result<Reset, Rec
     let (generation, at_ms) = (r.i32()?, r.i64()?);
     let mut overwritten = BTreeSet::new();
     let moves = r.array(false, MOVE_MIN_BYTES, |r| {
-        let partition = TopicPartition::new(shared(&r.str(false)?), r.i32()?);
-        let moved = OffsetMove {
+        let partition = TopicPartition::new(to_arc_str(&r.str(false)?), r.i32()?);
+        let offset_move = OffsetMove {
             partition: partition.clone(),
             from: r.i64()?,
             from_leader_epoch: r.i32()?,
@@ -469,10 +474,10 @@ pub(super) fn decode_reset(token: &Arc<str>, mut r: Reader) -> Result<Reset, Rec
         if r.bool()? {
             overwritten.insert(partition);
         }
-        Ok(moved)
+        Ok(offset_move)
     })?;
     r.finish()?;
-    Ok(Reset::restored(Arc::clone(token), generation, at_ms, moves, overwritten))
+    Ok(Reset::from_stored(Arc::clone(token), generation, at_ms, moves, overwritten))
 }
 
 /// The topics of a consumer's subscription. Version 0 begins every version, so the rest is not read.
@@ -480,7 +485,7 @@ pub(super) fn subscribed_topics(metadata: &Bytes) -> Option<BTreeSet<Arc<str>>> 
     let mut r = Reader::new(metadata.clone());
     r.i16().ok()?;
     let topics = r.array(false, 2, |r| r.str(false)).ok()?;
-    Some(topics.iter().map(shared).collect())
+    Some(topics.iter().map(to_arc_str).collect())
 }
 
 #[cfg(test)]
@@ -490,7 +495,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_record_comes_out_of_a_batch_as_it_went_in() {
+    fn record_round_trips_through_a_batch() {
         for (topic_id, truncation_epoch) in
             [(TopicId::ZERO, None), (wire::Uuid([7; 16]), Some(LeaderEpoch(9)))]
         {
@@ -504,16 +509,16 @@ mod tests {
             batch.push(&record.clone().into_record(5));
             let bytes = batch.finish();
             let records = Batch::parse(&bytes).unwrap().records(Limits::default()).unwrap();
-            let read = records.iter().next().unwrap().unwrap();
-            assert_eq!(EncodedRecord::read(&read), Some(record));
+            let parsed = records.iter().next().unwrap().unwrap();
+            assert_eq!(EncodedRecord::from_record(&parsed), Some(record));
         }
     }
 
     #[test]
-    fn a_log_of_kafkas_has_the_topics_id_in_the_value() {
+    fn topic_id_is_read_from_the_value_of_a_kafka_record() {
         let topic_id = wire::Uuid([7; 16]);
         let value = OffsetCommitValue { topic_id, ..Default::default() };
-        let value = Reader::new(versioned(4, &value, 4).unwrap());
+        let value = Reader::new(encode_versioned(4, &value, 4).unwrap());
         let record = EncodedRecord::new(Bytes::new(), None);
         assert_eq!(decode_offset(value, &record).unwrap().topic_id, topic_id);
     }

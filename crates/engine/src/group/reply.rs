@@ -24,7 +24,7 @@ pub enum Reply {
     /// OffsetCommit.
     Commit(CommitReply),
     /// OffsetDelete; the error is the top-level one.
-    DeleteOffsets(Result<DeletedOffsets, GroupError>),
+    DeleteOffsets(Result<DeleteOffsetsReply, GroupError>),
     /// DeleteGroups.
     DeleteGroup(Result<(), GroupError>),
     /// ResetGroupOffsets.
@@ -94,7 +94,7 @@ pub struct CommitReply {
 
 /// OffsetDelete.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct DeletedOffsets {
+pub struct DeleteOffsetsReply {
     /// Per partition, in the order of the request.
     pub partitions: Vec<(TopicPartition, Option<GroupError>)>,
 }
@@ -151,7 +151,7 @@ impl fmt::Display for GroupState {
 
 /// DescribeGroups, and what Klamm's own request shows beyond it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Description {
+pub struct GroupDescription {
     /// What it is doing.
     pub state: GroupState,
     /// Its generation.
@@ -210,7 +210,7 @@ impl GroupType {
 
 /// One group in a list.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Listed {
+pub struct GroupListing {
     /// Its type.
     pub kind: GroupType,
     /// Its id.

@@ -56,9 +56,9 @@ pub struct JoinRequest {
     /// Version 9 on: a leader may be told to skip the assignment (KIP-814).
     pub supports_skip_assignment: bool,
     /// Chance for a new member id.
-    pub fresh_id: u128,
+    pub random_id: u128,
     /// How many bytes there is memory for, of what members of all groups bring ([`super::Groups::member_bytes`]).
-    pub room_bytes: usize,
+    pub available_bytes: usize,
 }
 
 /// Who asks, for requests of members.
@@ -144,12 +144,12 @@ pub struct OffsetToCommit {
 
 /// Which offsets to fetch.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum OffsetsWanted {
+pub enum OffsetSelection {
     /// All of the group.
     All,
     /// These; a partition without a commit is answered with offset `-1`. With a topic id that is not
     /// zero, an offset that was committed for another topic of that name does not count.
-    These(Vec<(TopicPartition, TopicId)>),
+    Partitions(Vec<(TopicPartition, TopicId)>),
 }
 
 /// OffsetDelete.

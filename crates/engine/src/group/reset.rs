@@ -15,7 +15,7 @@ use std::sync::Arc;
 use super::header::GroupHeader;
 use super::offset_store::GroupOffsets;
 use super::offsets::{self, CommittedOffset};
-use super::protocol::{Group, Step};
+use super::protocol::{Group, StepContext};
 use super::records::GroupRecord;
 use super::{
     CommitRequest, GroupConfig, GroupError, GroupState, LastReset, OffsetMove, ResetMode,
@@ -39,7 +39,7 @@ pub(super) struct Reset {
     pub(super) overwritten: BTreeSet<TopicPartition>,
     /// Moved partitions that no member has fetched or committed since. Not stored: after a restart
     /// it is not known who has fetched, so nobody is accused.
-    pub(super) unsettled: BTreeSet<TopicPartition>,
+    pub(super) unfetched: BTreeSet<TopicPartition>,
 }
 
 impl Reset {
@@ -57,9 +57,9 @@ impl Reset {
         LastReset { token: Arc::clone(&self.token), result: self.reply(true) }
     }
 
-    fn target_of(&self, partition: &TopicPartition) -> Option<i64> {
-        let moved = self.moves.iter().find(|moved| moved.partition == *partition);
-        moved.map(|moved| moved.to)
+    fn target_offset(&self, partition: &TopicPartition) -> Option<i64> {
+        let offset_move = self.moves.iter().find(|offset_move| offset_move.partition == *partition);
+        offset_move.map(|offset_move| offset_move.to)
     }
 }
 
@@ -70,11 +70,12 @@ impl ResetRequest {
             return Err(GroupError::InvalidGroupId);
         }
         let mut seen = BTreeSet::new();
-        let too_long = |target: &super::ResetTarget| offsets::too_long(&target.metadata, config);
-        if self.targets.iter().any(too_long) {
+        let has_long_metadata =
+            |target: &super::ResetTarget| offsets::is_metadata_too_long(&target.metadata, config);
+        if self.targets.iter().any(has_long_metadata) {
             return Err(GroupError::OffsetMetadataTooLarge);
         }
-        let good = !self.token.is_empty()
+        let is_valid = !self.token.is_empty()
             && self.token.len() <= TOKEN_MAX_BYTES
             && !self.targets.is_empty()
             && self.targets.iter().all(|target| {
@@ -83,7 +84,7 @@ impl ResetRequest {
                     && target.partition.partition >= 0
                     && seen.insert(&target.partition)
             });
-        if good { Ok(()) } else { Err(GroupError::InvalidRequest) }
+        if is_valid { Ok(()) } else { Err(GroupError::InvalidRequest) }
     }
 }
 
@@ -92,7 +93,7 @@ impl Group {
     pub(super) fn reset(
         &mut self,
         request: &ResetRequest,
-        step: &mut Step<'_>,
+        step: &mut StepContext<'_>,
     ) -> Result<ResetReply, GroupError> {
         if request.expected_generation.is_some_and(|expected| expected != self.header().generation)
         {
@@ -109,13 +110,17 @@ impl Group {
                 .checked_add(1)
                 .ok_or(GroupError::InvalidRequest)?,
             at_ms: step.now.wall_ms,
-            moves: GroupHeader::moves(step.offsets.of(self.id()), request, step.cluster.image()),
+            moves: GroupHeader::moves(
+                step.offsets.group_offsets(self.id()),
+                request,
+                step.cluster.image(),
+            ),
             overwritten: BTreeSet::new(),
-            unsettled: request.targets.iter().map(|target| target.partition.clone()).collect(),
+            unfetched: request.targets.iter().map(|target| target.partition.clone()).collect(),
         };
         let mut records = Vec::from_iter(self.fenced_record(reset.generation, step));
-        records.extend(self.header().records_of(request, &reset, step));
-        if !GroupRecord::fit(&records, step.config) {
+        records.extend(self.header().reset_records(request, &reset, step));
+        if !GroupRecord::all_fit(&records, step.config) {
             return Err(GroupError::InvalidCommitOffsetSize);
         }
         self.fence(reset.generation, step);
@@ -124,7 +129,11 @@ impl Group {
     }
 
     /// The record of a classic group after [`Self::fence`]. Other types write their own.
-    pub(super) fn fenced_record(&self, generation: i32, step: &Step<'_>) -> Option<GroupRecord> {
+    pub(super) fn fenced_record(
+        &self,
+        generation: i32,
+        step: &StepContext<'_>,
+    ) -> Option<GroupRecord> {
         let mut snapshot = self.as_classic()?.snapshot();
         snapshot.members.clear();
         snapshot.generation = generation;
@@ -135,7 +144,7 @@ impl Group {
     }
 
     /// Removes all members and moves to `generation`.
-    pub(super) fn fence(&mut self, generation: i32, step: &mut Step<'_>) {
+    pub(super) fn fence(&mut self, generation: i32, step: &mut StepContext<'_>) {
         self.header_mut().fenced_below = Some(generation);
         self.remove_members(generation, step);
     }
@@ -143,16 +152,16 @@ impl Group {
 
 impl GroupHeader {
     /// What this token did, if it was executed.
-    pub(super) fn reset_done(&self, token: &str) -> Option<ResetReply> {
-        let done = self.resets.iter().find(|reset| *reset.token == *token);
-        done.map(|reset| reset.reply(true))
+    pub(super) fn completed_reset(&self, token: &str) -> Option<ResetReply> {
+        let entry = self.resets.iter().find(|reset| *reset.token == *token);
+        entry.map(|reset| reset.reply(true))
     }
 
     fn moves(offsets: &GroupOffsets, request: &ResetRequest, image: &Image) -> Vec<OffsetMove> {
-        let moved = request.targets.iter().map(|target| {
-            let before = offsets.get(&target.partition);
+        let moves = request.targets.iter().map(|target| {
+            let previous = offsets.get(&target.partition);
             let (from, from_leader_epoch) =
-                before.map_or((-1, -1), |it| it.position(&target.partition, image));
+                previous.map_or((-1, -1), |it| it.position(&target.partition, image));
             OffsetMove {
                 partition: target.partition.clone(),
                 from,
@@ -160,14 +169,14 @@ impl GroupHeader {
                 to: target.offset,
             }
         });
-        moved.collect()
+        moves.collect()
     }
 
-    fn records_of(
+    fn reset_records(
         &self,
         request: &ResetRequest,
         reset: &Reset,
-        step: &Step<'_>,
+        step: &StepContext<'_>,
     ) -> Vec<GroupRecord> {
         let mut records = Vec::new();
         records.extend(request.targets.iter().map(|target| GroupRecord::Offset {
@@ -186,16 +195,21 @@ impl GroupHeader {
                 ),
             }),
         }));
-        records.extend(self.superseded(step.config));
+        records.extend(self.evicted_journal_tombstones(step.config));
         records.push(GroupRecord::reset(&self.id, reset));
         records
     }
 
     /// Tombstones of journals that the next one pushes out.
-    fn superseded(&self, config: &GroupConfig) -> impl Iterator<Item = GroupRecord> {
-        let kept = config.max_resets_kept.max(1) - 1;
-        let excess = self.resets.len().saturating_sub(kept);
-        self.resets[..excess].iter().map(|old| GroupRecord::reset_tombstone(&self.id, &old.token))
+    fn evicted_journal_tombstones(
+        &self,
+        config: &GroupConfig,
+    ) -> impl Iterator<Item = GroupRecord> {
+        let retained_count = config.max_journal_entries.max(1) - 1;
+        let excess = self.resets.len().saturating_sub(retained_count);
+        self.resets[..excess]
+            .iter()
+            .map(|entry| GroupRecord::reset_tombstone(&self.id, &entry.token))
     }
 
     /// Estimated memory of the journal.
@@ -205,48 +219,49 @@ impl GroupHeader {
     }
 
     /// Files a journal entry, in the order of generations; the same token replaces itself.
-    pub(super) fn put_reset(&mut self, reset: Reset) {
-        self.resets.retain(|old| old.token != reset.token);
-        let at = self.resets.partition_point(|old| old.generation <= reset.generation);
-        self.resets.insert(at, reset);
+    pub(super) fn add_journal_entry(&mut self, reset: Reset) {
+        self.resets.retain(|entry| entry.token != reset.token);
+        let index = self.resets.partition_point(|entry| entry.generation <= reset.generation);
+        self.resets.insert(index, reset);
     }
 
     /// Somebody was told the new position of a partition.
-    pub(super) fn note_fetched(&mut self, partition: &TopicPartition) {
+    pub(super) fn record_fetch(&mut self, partition: &TopicPartition) {
         let generation = self.generation;
         if let Some(reset) = self.resets.last_mut().filter(|reset| reset.generation < generation) {
-            reset.unsettled.remove(partition);
+            reset.unfetched.remove(partition);
         }
     }
 
     /// A member commits. Where it cannot have the position from us, it overwrites the reset: the
     /// journal is written again, with this partition marked.
-    pub(super) fn note_overwritten(&mut self, request: &CommitRequest) -> Option<GroupRecord> {
-        let reset = self.resets.last_mut().filter(|reset| !reset.unsettled.is_empty())?;
-        let mut marked = reset.clone();
-        for asked in &request.offsets {
-            let unsettled = reset.unsettled.remove(&asked.partition);
-            if unsettled && reset.target_of(&asked.partition) != Some(asked.offset) {
-                marked.overwritten.insert(asked.partition.clone());
+    pub(super) fn detect_overwrite(&mut self, request: &CommitRequest) -> Option<GroupRecord> {
+        let reset = self.resets.last_mut().filter(|reset| !reset.unfetched.is_empty())?;
+        let mut updated = reset.clone();
+        for to_commit in &request.offsets {
+            let was_unfetched = reset.unfetched.remove(&to_commit.partition);
+            if was_unfetched && reset.target_offset(&to_commit.partition) != Some(to_commit.offset)
+            {
+                updated.overwritten.insert(to_commit.partition.clone());
             }
         }
-        if marked.overwritten == reset.overwritten {
+        if updated.overwritten == reset.overwritten {
             return None;
         }
-        marked.unsettled.clone_from(&reset.unsettled);
-        Some(GroupRecord::reset(&self.id, &marked))
+        updated.unfetched.clone_from(&reset.unfetched);
+        Some(GroupRecord::reset(&self.id, &updated))
     }
 }
 
 impl Reset {
     /// An entry as it is read back.
-    pub(super) fn restored(
+    pub(super) fn from_stored(
         token: Arc<str>,
         generation: i32,
         at_ms: i64,
         moves: Vec<OffsetMove>,
         overwritten: BTreeSet<TopicPartition>,
     ) -> Self {
-        Self { token, generation, at_ms, moves, overwritten, unsettled: BTreeSet::new() }
+        Self { token, generation, at_ms, moves, overwritten, unfetched: BTreeSet::new() }
     }
 }

@@ -28,17 +28,17 @@ impl Groups {
             }
             let (reply, records) =
                 offsets::commit_records(request, &self.config, self.cluster.image(), now);
-            let fits = GroupRecord::fit(&records, &self.config);
+            let fits = GroupRecord::all_fit(&records, &self.config);
             fits.then_some((reply, records)).ok_or(GroupError::InvalidCommitOffsetSize)
         });
         let (reply, records) =
-            prepared.unwrap_or_else(|error| (CommitReply::refused(request, error), Vec::new()));
+            prepared.unwrap_or_else(|error| (CommitReply::error(request, error), Vec::new()));
         let encoded = records.iter().map(GroupRecord::encode).collect();
         if !records.is_empty() {
             self.offsets.begin_batch(&[]);
         }
         for record in records {
-            self.hold(producer_id, record);
+            self.add_pending_offset(producer_id, record);
         }
         Effects { records: encoded, replies: vec![(token, Reply::Commit(reply))] }
     }
@@ -81,12 +81,12 @@ impl Groups {
         record: &EncodedRecord,
     ) -> Result<(), RecordError> {
         if let Some(record) = GroupRecord::decode(record)? {
-            self.hold(producer_id, record);
+            self.add_pending_offset(producer_id, record);
         }
         Ok(())
     }
 
-    fn hold(&mut self, producer_id: i64, record: GroupRecord) {
+    fn add_pending_offset(&mut self, producer_id: i64, record: GroupRecord) {
         if let GroupRecord::Offset { group, partition, committed: Some(offset) } = record {
             self.group_mut(&group);
             self.offsets.pending.insert(producer_id, group, partition, offset);
@@ -96,7 +96,7 @@ impl Groups {
     /// Applies a marker. The host appends it, and calls [`Groups::committed`] once it is replicated.
     pub fn end_transaction(&mut self, producer_id: i64, commit: bool) {
         let records =
-            if commit { self.offsets.pending.records_of(producer_id) } else { Vec::new() };
+            if commit { self.offsets.pending.commit_records(producer_id) } else { Vec::new() };
         self.offsets.begin_batch(&records);
         self.offsets.pending.end(producer_id, commit);
         for record in records {
@@ -118,7 +118,7 @@ mod tests {
     use std::time::Duration;
 
     use super::super::{
-        GroupConfig, MemberRef, OffsetToCommit, OffsetsWanted, Request, ResetMode, ResetRequest,
+        GroupConfig, MemberRef, OffsetSelection, OffsetToCommit, Request, ResetMode, ResetRequest,
         ResetTarget,
     };
     use super::*;
@@ -147,14 +147,14 @@ mod tests {
         let mut groups = Groups::new(GroupConfig::default());
         for id in producers {
             let _ = groups.commit_in_transaction(Token(0), *id, &request(id * 10), NOW);
-            groups.committed();
+            groups.mark_committed();
         }
         groups
     }
 
     /// The visible offset, and whether it is stable.
     fn visible(groups: &mut Groups) -> (Option<i64>, bool) {
-        let offset = groups.fetch_offsets("g", &OffsetsWanted::All).first().map(|it| it.offset);
+        let offset = groups.fetch_offsets("g", &OffsetSelection::All).first().map(|it| it.offset);
         (offset, groups.unstable_offsets("g").is_empty())
     }
 
@@ -164,7 +164,7 @@ mod tests {
         assert!(groups.expire(Now { wall_ms: i64::MAX, ..NOW }).0.records.is_empty());
         groups.end_transaction(1, true);
         assert_eq!(visible(&mut groups), (None, false));
-        groups.committed();
+        groups.mark_committed();
         assert_eq!(visible(&mut groups), (Some(10), true));
     }
 
@@ -178,7 +178,7 @@ mod tests {
             let mut groups = with_pending(&[1, 2]);
             for (producer_id, commit) in markers {
                 groups.end_transaction(producer_id, commit);
-                groups.committed();
+                groups.mark_committed();
             }
             assert_eq!(visible(&mut groups), (Some(expected), true));
         }
@@ -208,9 +208,9 @@ mod tests {
         ] {
             let mut groups = with_pending(&[1]);
             let _ = groups.step(Token(1), later, NOW);
-            groups.committed();
+            groups.mark_committed();
             groups.end_transaction(1, true);
-            groups.committed();
+            groups.mark_committed();
             assert_eq!(visible(&mut groups), (expected, true));
         }
     }

@@ -6,26 +6,26 @@
 use std::sync::Arc;
 
 use super::offsets::{CommittedOffset, truncation_epoch};
-use super::protocol::{Group, Step};
+use super::protocol::{Group, StepContext};
 use super::records::GroupRecord;
-use super::{Gathered, Groups, Request};
+use super::{Groups, Request, StepOutput};
 use crate::{Now, TopicPartition};
 
 impl Groups {
     /// Applies new truncations to the group of a request that joins it or commits for it.
-    pub(super) fn apply_truncations(&mut self, request: &Request, now: Now) -> Gathered {
+    pub(super) fn apply_truncations(&mut self, request: &Request, now: Now) -> StepOutput {
         let id: &str = match request {
             Request::ConsumerHeartbeat(it, _) => &it.group_id,
             Request::StreamsHeartbeat(it, _) => &it.group_id,
             Request::Join(it) => &it.group,
             Request::Commit(it) => &it.group,
-            _ => return Gathered::default(),
+            _ => return StepOutput::default(),
         };
         let group =
             self.groups.get(id).filter(|it| it.header().checked_version != self.cluster_version);
         match group.map(|it| Arc::clone(it.id())) {
-            Some(id) => self.touch(&id, now, Group::apply_truncations).1,
-            None => Gathered::default(),
+            Some(id) => self.mutate_group(&id, now, Group::apply_truncations).1,
+            None => StepOutput::default(),
         }
     }
 
@@ -34,30 +34,35 @@ impl Groups {
         let group =
             self.groups.get(id).filter(|it| it.header().checked_version != self.cluster_version);
         let Some(id) = group.map(|it| Arc::clone(it.id())) else { return false };
-        let check = |group: &mut Group, step: &mut Step<'_>| {
+        let check = |group: &mut Group, step: &mut StepContext<'_>| {
             let outdated = group.outdated_offsets(step);
             if outdated.is_empty() {
                 group.header_mut().checked_version = step.cluster_version;
             }
             group.reads_any(&outdated)
         };
-        self.touch(&id, now, check).0
+        self.mutate_group(&id, now, check).0
     }
 }
 
 impl Group {
     /// The offsets that were committed before their partition's latest truncation, with their corrected values.
-    fn outdated_offsets(&self, step: &Step<'_>) -> Vec<(TopicPartition, CommittedOffset)> {
+    fn outdated_offsets(&self, step: &StepContext<'_>) -> Vec<(TopicPartition, CommittedOffset)> {
         let image = step.cluster.image();
-        let corrected = step.offsets.of(self.id()).iter().filter_map(|(partition, stored)| {
-            let truncation_epoch = truncation_epoch(image, partition);
-            (truncation_epoch > stored.truncation_epoch).then(|| {
-                let (offset, leader_epoch) = stored.position(partition, image);
-                let committed =
-                    CommittedOffset { offset, leader_epoch, truncation_epoch, ..stored.clone() };
-                (partition.clone(), committed)
-            })
-        });
+        let corrected =
+            step.offsets.group_offsets(self.id()).iter().filter_map(|(partition, stored)| {
+                let truncation_epoch = truncation_epoch(image, partition);
+                (truncation_epoch > stored.truncation_epoch).then(|| {
+                    let (offset, leader_epoch) = stored.position(partition, image);
+                    let committed = CommittedOffset {
+                        offset,
+                        leader_epoch,
+                        truncation_epoch,
+                        ..stored.clone()
+                    };
+                    (partition.clone(), committed)
+                })
+            });
         corrected.collect()
     }
 
@@ -66,7 +71,7 @@ impl Group {
     }
 
     /// Stores the corrected offsets together with the removal, so that later members are not removed again.
-    fn apply_truncations(&mut self, step: &mut Step<'_>) {
+    fn apply_truncations(&mut self, step: &mut StepContext<'_>) {
         self.header_mut().checked_version = step.cluster_version;
         let outdated = self.outdated_offsets(step);
         if self.reads_any(&outdated) {
@@ -82,7 +87,7 @@ impl Group {
             }
             let group = Arc::clone(self.id());
             let record = GroupRecord::Offset { group, partition, committed: Some(committed) };
-            size += GroupRecord::sizes(std::slice::from_ref(&record));
+            size += GroupRecord::total_size(std::slice::from_ref(&record));
             if size > step.config.max_batch_bytes / 2 {
                 break;
             }

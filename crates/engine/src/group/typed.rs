@@ -7,7 +7,7 @@ use wire::{
 };
 
 use super::{
-    Caller, CommitReply, CommitRequest, DeleteOffsetsRequest, DeletedOffsets, GroupError,
+    Caller, CommitReply, CommitRequest, DeleteOffsetsReply, DeleteOffsetsRequest, GroupError,
     HeartbeatError, JoinReply, JoinRequest, LeaveReply, LeaveRequest, Reply, Request, ResetReply,
     ResetRequest, StreamsReply, SyncReply, SyncRequest,
 };
@@ -61,7 +61,7 @@ typed_requests! {
     SyncRequest => Sync(Result<SyncReply, GroupError>), |it| (it);
     LeaveRequest => Leave(LeaveReply), |it| (it);
     CommitRequest => Commit(CommitReply), |it| (it);
-    DeleteOffsetsRequest => DeleteOffsets(Result<DeletedOffsets, GroupError>), |it| (it);
+    DeleteOffsetsRequest => DeleteOffsets(Result<DeleteOffsetsReply, GroupError>), |it| (it);
     DeleteGroup => DeleteGroup(Result<(), GroupError>), |it| (it.0);
     ResetRequest => Reset(Result<ResetReply, GroupError>), |it| (it);
     ConsumerHeartbeat => ConsumerHeartbeat(Result<ConsumerGroupHeartbeatResponse, HeartbeatError>),

@@ -10,7 +10,7 @@ use bytes::BytesMut;
 use wire::record::compress::check_framing;
 use wire::record::scan::{KEY_BYTES_MAX, Payload, scan_decompressed, scan_within};
 use wire::record::{
-    Batch, BatchError, Codec, CompressError, Header, Limits, Outline, RecordError, ScanError,
+    Batch, BatchError, Codec, CompressError, Header, Limits, RecordError, RecordSummary, ScanError,
     TimestampType, batch,
 };
 
@@ -18,7 +18,7 @@ use super::config::{LogConfig, RECORD_BYTES_UNBOUNDED};
 
 /// One record that is at fault (KIP-467).
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct RecordFault {
+pub struct InvalidRecordDetail {
     /// Which record of the batch, from 0.
     pub index: i32,
     /// What is wrong with it.
@@ -30,7 +30,7 @@ pub struct RecordFault {
 pub enum AdmitError {
     /// → `CORRUPT_MESSAGE`, or `INVALID_RECORD` if it is truncated.
     #[error("corrupt batch: {0}")]
-    Damaged(BatchError),
+    Corrupt(BatchError),
     /// → `INVALID_RECORD`.
     #[error("record format v{0} is not supported, only v2 is")]
     Magic(i8),
@@ -59,36 +59,37 @@ pub enum AdmitError {
         /// What is wrong with the batch.
         message: String,
         /// The records at fault, at most [`FAULTS_MAX`]; empty if the batch as such is.
-        faults: Vec<RecordFault>,
+        record_errors: Vec<InvalidRecordDetail>,
     },
     /// → `INVALID_TIMESTAMP`, with [`AdmitError::faults`].
     #[error("one or more records have a timestamp out of bounds")]
     InvalidTimestamp {
         /// The records at fault, at most [`FAULTS_MAX`].
-        faults: Vec<RecordFault>,
+        record_errors: Vec<InvalidRecordDetail>,
     },
     /// → `INVALID_RECORD`, or `MESSAGE_TOO_LARGE` if there is too much behind them.
     #[error("{0}")]
-    Packed(CompressError),
+    Compression(CompressError),
     /// → `INVALID_RECORD`.
     #[error("malformed record: {0}")]
     Records(RecordError),
 }
 
 /// How many faults are reported for one batch.
-pub const FAULTS_MAX: usize = 128;
+pub const MAX_RECORD_ERRORS: usize = 128;
 
 impl AdmitError {
     /// The records at fault, for the response's `RecordErrors`.
-    pub fn faults(&self) -> &[RecordFault] {
+    pub fn record_errors(&self) -> &[InvalidRecordDetail] {
         match self {
-            Self::InvalidRecord { faults, .. } | Self::InvalidTimestamp { faults } => faults,
-            Self::Damaged(_)
+            Self::InvalidRecord { record_errors, .. }
+            | Self::InvalidTimestamp { record_errors } => record_errors,
+            Self::Corrupt(_)
             | Self::Magic(_)
             | Self::TooLarge { .. }
             | Self::TooSlowToValidate
             | Self::ExceedsSegment { .. }
-            | Self::Packed(_)
+            | Self::Compression(_)
             | Self::Records(_) => &[],
         }
     }
@@ -114,22 +115,28 @@ impl Origin {
     }
 
     /// Checks a producer's compressed batch against its decompressed payload, which the caller needed anyway.
-    pub fn of_decompressed(batch: &Batch<'_>, payload: &[u8]) -> Self {
-        let (header, mut largest) = (batch.header(), -1);
+    pub fn check_decompressed(batch: &Batch<'_>, payload: &[u8]) -> Self {
+        let (header, mut max_timestamp) = (batch.header(), -1);
         // Only the decoder knows whether gzip data has several members.
         let Ok(codec @ (Codec::Snappy | Codec::Lz4 | Codec::Zstd)) = header.codec() else {
             return Self::Client;
         };
         let is_valid = check_framing(codec, batch.payload()).is_ok()
-            && scan_decompressed(header, payload, |record| largest = largest.max(record.timestamp))
-                .is_ok();
-        if is_valid && largest == header.max_timestamp { Self::CheckedClient } else { Self::Client }
+            && scan_decompressed(header, payload, |record| {
+                max_timestamp = max_timestamp.max(record.timestamp)
+            })
+            .is_ok();
+        if is_valid && max_timestamp == header.max_timestamp {
+            Self::CheckedClient
+        } else {
+            Self::Client
+        }
     }
 }
 
 /// A batch that may enter, as it is after stamping.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Accepted {
+pub struct AcceptedBatch {
     /// Its header. Offsets and leader epoch are not stamped yet.
     pub header: Header,
     /// The broker's time, if the topic has `LogAppendTime`.
@@ -147,7 +154,7 @@ pub fn admit(
     origin: Origin,
     config: &LogConfig,
     now_ms: i64,
-) -> Result<Accepted, AdmitError> {
+) -> Result<AcceptedBatch, AdmitError> {
     admit_within(bytes, origin, config, now_ms, usize::MAX)
 }
 
@@ -155,7 +162,7 @@ pub fn admit(
 pub fn needs_codec(bytes: &[u8], config: &LogConfig) -> bool {
     Header::parse(bytes).is_ok_and(|header| {
         header.codec() != Ok(Codec::None)
-            || config.packing.is_some_and(|it| it.codec != Codec::None)
+            || config.compression.is_some_and(|it| it.codec != Codec::None)
     })
 }
 
@@ -169,23 +176,25 @@ pub fn validate(
     origin: Origin,
     config: &LogConfig,
     now_ms: i64,
-    work_max: usize,
+    max_work: usize,
 ) -> Result<Option<usize>, AdmitError> {
     /// Compressing a byte is about this much more work than decompressing one.
     const COMPRESSION_WORK: usize = 16;
-    let header = Header::parse(bytes).map_err(damaged)?;
-    let converts = config.packing.is_some_and(|it| header.codec() != Ok(it.codec));
-    let weight = if converts { COMPRESSION_WORK } else { 1 };
-    let bytes_max = work_max / weight;
-    let accepted = match admit_within(bytes, origin, config, now_ms, bytes_max) {
-        Err(AdmitError::Packed(CompressError::TooLarge { bound, .. })) if bound == bytes_max => {
+    let header = Header::parse(bytes).map_err(from_batch_error)?;
+    let needs_conversion = config.compression.is_some_and(|it| header.codec() != Ok(it.codec));
+    let weight = if needs_conversion { COMPRESSION_WORK } else { 1 };
+    let max_bytes = max_work / weight;
+    let accepted = match admit_within(bytes, origin, config, now_ms, max_bytes) {
+        Err(AdmitError::Compression(CompressError::TooLarge { limit: bound, .. }))
+            if bound == max_bytes =>
+        {
             return Ok(None);
         }
         result => result?,
     };
     let work = header.size + accepted.payload.map_or(0, |it| it.len);
-    let Some(repacked) = repack(bytes, &accepted, config)? else { return Ok(Some(work)) };
-    *bytes = repacked;
+    let Some(recompressed) = recompress(bytes, &accepted, config)? else { return Ok(Some(work)) };
+    *bytes = recompressed;
     Ok(Some(work.saturating_mul(COMPRESSION_WORK)))
 }
 
@@ -194,36 +203,36 @@ fn admit_within(
     origin: Origin,
     config: &LogConfig,
     now_ms: i64,
-    bytes_max: usize,
-) -> Result<Accepted, AdmitError> {
-    let batch = Batch::parse(bytes).map_err(damaged)?;
+    max_bytes: usize,
+) -> Result<AcceptedBatch, AdmitError> {
+    let batch = Batch::parse(bytes).map_err(from_batch_error)?;
     let mut header = *batch.header();
     check_header(&header, bytes.len(), origin, config)?;
     if origin != Origin::ValidatedClient {
-        batch.verify().map_err(damaged)?;
+        batch.verify().map_err(from_batch_error)?;
     }
-    let walked = match origin {
+    let scanned = match origin {
         Origin::Client | Origin::CheckedClient => {
-            check_records(&batch, origin, config, now_ms, bytes_max)?
+            check_records(&batch, origin, config, now_ms, max_bytes)?
         }
         Origin::ValidatedClient | Origin::Coordinator => None,
     };
-    let (largest, payload) = walked.unzip();
+    let (max_timestamp, payload) = scanned.unzip();
     let mut append_time_ms = None;
     let claims_append_time = header.timestamp_type() == TimestampType::LogAppendTime;
     if config.timestamp_type == TimestampType::LogAppendTime {
         append_time_ms = Some(now_ms);
-        batch::stamp_timestamp(bytes, TimestampType::LogAppendTime, now_ms);
-    } else if let Some(largest) =
-        largest.filter(|it| *it != header.max_timestamp || claims_append_time)
+        batch::set_max_timestamp(bytes, TimestampType::LogAppendTime, now_ms);
+    } else if let Some(max_timestamp) =
+        max_timestamp.filter(|it| *it != header.max_timestamp || claims_append_time)
     {
         // Retention and the time index believe the header: it must not lie.
-        batch::stamp_timestamp(bytes, TimestampType::CreateTime, largest);
+        batch::set_max_timestamp(bytes, TimestampType::CreateTime, max_timestamp);
     } else {
-        return Ok(Accepted { header, append_time_ms, payload });
+        return Ok(AcceptedBatch { header, append_time_ms, payload });
     }
-    header = *Batch::parse(bytes).map_err(damaged)?.header();
-    Ok(Accepted { header, append_time_ms, payload })
+    header = *Batch::parse(bytes).map_err(from_batch_error)?.header();
+    Ok(AcceptedBatch { header, append_time_ms, payload })
 }
 
 /// The batch in the codec in which the log keeps batches; `None` if it is in that already. `bytes` have
@@ -231,28 +240,28 @@ fn admit_within(
 ///
 /// # Errors
 /// When the records cannot be unpacked, or take too much room in that codec.
-pub fn repack(
+pub fn recompress(
     bytes: &[u8],
-    accepted: &Accepted,
+    accepted: &AcceptedBatch,
     config: &LogConfig,
 ) -> Result<Option<BytesMut>, AdmitError> {
     let Some(payload) = accepted.payload else { return Ok(None) };
-    let codec = accepted.header.codec().map_err(AdmitError::Packed)?;
-    let packing = config.packing.unwrap_or(codec.into());
-    if packing.codec == codec && !payload.is_concatenated {
+    let codec = accepted.header.codec().map_err(AdmitError::Compression)?;
+    let compression = config.compression.unwrap_or(codec.into());
+    if compression.codec == codec && !payload.is_concatenated {
         return Ok(None);
     }
-    let batch = Batch::parse(bytes).map_err(damaged)?;
+    let batch = Batch::parse(bytes).map_err(from_batch_error)?;
     let limits = Limits { output_max: config.max_message_bytes as usize };
-    let repacked =
-        batch::repack(&batch, payload.len, packing, limits).map_err(AdmitError::Packed)?;
-    check_size(repacked.len(), config.max_message_bytes, config)?;
-    Ok(Some(repacked))
+    let recompressed = batch::recompress(&batch, payload.len, compression, limits)
+        .map_err(AdmitError::Compression)?;
+    check_size(recompressed.len(), config.max_message_bytes, config)?;
+    Ok(Some(recompressed))
 }
 
-fn check_size(size: usize, allowed: u32, config: &LogConfig) -> Result<(), AdmitError> {
-    if size > allowed as usize {
-        return Err(AdmitError::TooLarge { size, max: allowed });
+fn check_size(size: usize, max_batch_bytes: u32, config: &LogConfig) -> Result<(), AdmitError> {
+    if size > max_batch_bytes as usize {
+        return Err(AdmitError::TooLarge { size, max: max_batch_bytes });
     }
     let max = config.segment_bytes;
     if size > max as usize {
@@ -261,17 +270,17 @@ fn check_size(size: usize, allowed: u32, config: &LogConfig) -> Result<(), Admit
     Ok(())
 }
 
-fn damaged(error: BatchError) -> AdmitError {
+fn from_batch_error(error: BatchError) -> AdmitError {
     match error {
         BatchError::Magic(magic) => AdmitError::Magic(magic),
-        BatchError::Cut { .. } | BatchError::Length(_) | BatchError::Crc { .. } => {
-            AdmitError::Damaged(error)
+        BatchError::Truncated { .. } | BatchError::Length(_) | BatchError::Crc { .. } => {
+            AdmitError::Corrupt(error)
         }
     }
 }
 
-fn invalid(message: impl Into<String>) -> AdmitError {
-    AdmitError::InvalidRecord { message: message.into(), faults: Vec::new() }
+fn invalid_record(message: impl Into<String>) -> AdmitError {
+    AdmitError::InvalidRecord { message: message.into(), record_errors: Vec::new() }
 }
 
 fn check_header(
@@ -281,40 +290,42 @@ fn check_header(
     config: &LogConfig,
 ) -> Result<(), AdmitError> {
     if header.size != len {
-        return Err(invalid(format!(
+        return Err(invalid_record(format!(
             "{} bytes follow the batch; a request may hold only one batch per partition",
             len - header.size
         )));
     }
     // What a coordinator writes is bound by its own rules.
-    let allowed = if origin.is_client() { config.max_message_bytes } else { u32::MAX };
-    check_size(header.size, allowed, config)?;
+    let max_batch_bytes = if origin.is_client() { config.max_message_bytes } else { u32::MAX };
+    check_size(header.size, max_batch_bytes, config)?;
     let count = header.record_count;
     if count < 1 || header.last_offset_delta != count - 1 {
         let last = header.last_offset_delta;
-        return Err(invalid(format!("batch has {count} records but last offset delta {last}")));
+        return Err(invalid_record(format!(
+            "batch has {count} records but last offset delta {last}"
+        )));
     }
     if let Err(error) = header.codec() {
-        return Err(invalid(error.to_string()));
+        return Err(invalid_record(error.to_string()));
     }
     if origin == Origin::Coordinator {
         return Ok(());
     }
     if header.base_offset != 0 {
         let base = header.base_offset;
-        return Err(invalid(format!("base offset of a producer's batch is {base}, not 0")));
+        return Err(invalid_record(format!("base offset of a producer's batch is {base}, not 0")));
     }
     if header.is_control() {
-        return Err(invalid("producers may not write control records"));
+        return Err(invalid_record("producers may not write control records"));
     }
     if header.unknown_bits() != 0 || header.delete_horizon_ms().is_some() {
-        return Err(invalid(format!("attributes {:#06x} are not legal", header.attributes)));
+        return Err(invalid_record(format!("attributes {:#06x} are not legal", header.attributes)));
     }
     if header.has_producer() && (header.base_sequence < 0 || header.producer_epoch < 0) {
-        return Err(invalid("batch of an idempotent producer has no sequence or no epoch"));
+        return Err(invalid_record("batch of an idempotent producer has no sequence or no epoch"));
     }
     if header.is_transactional() && !header.has_producer() {
-        return Err(invalid("transactional batch has no producer id"));
+        return Err(invalid_record("transactional batch has no producer id"));
     }
     Ok(())
 }
@@ -325,60 +336,61 @@ fn check_records(
     origin: Origin,
     config: &LogConfig,
     now_ms: i64,
-    bytes_max: usize,
+    max_bytes: usize,
 ) -> Result<Option<(i64, Payload)>, AdmitError> {
     let header = batch.header();
-    let by_creator = config.timestamp_type == TimestampType::CreateTime;
+    let uses_create_time = config.timestamp_type == TimestampType::CreateTime;
     let latest = now_ms.saturating_add(config.timestamp_after_max_ms);
     let earliest = now_ms.saturating_sub(config.timestamp_before_max_ms);
-    let codec = header.codec().map_err(AdmitError::Packed)?;
+    let codec = header.codec().map_err(AdmitError::Compression)?;
     // Some clients leave the largest timestamp to the broker (Sarama did until 2025).
     let needs_timestamps = header.max_timestamp < header.base_timestamp
         || header.timestamp_type() == TimestampType::LogAppendTime
         || header.max_timestamp > latest
         || config.timestamp_before_max_ms != i64::MAX;
-    let must_scan = (config.validate_packed && origin != Origin::CheckedClient)
+    let must_scan = (config.validate_compressed && origin != Origin::CheckedClient)
         || codec == Codec::None
         || config.compact
-        || config.packing.is_some_and(|packing| packing.codec != codec)
-        || config.record_bytes_max < RECORD_BYTES_UNBOUNDED
-        || (by_creator && needs_timestamps);
+        || config.compression.is_some_and(|compression| compression.codec != codec)
+        || config.max_record_bytes < RECORD_BYTES_UNBOUNDED
+        || (uses_create_time && needs_timestamps);
     if !must_scan {
         return Ok(None);
     }
-    check_framing(codec, batch.payload()).map_err(AdmitError::Packed)?;
-    let (mut invalid, mut mistimed, mut largest, mut index) = (Vec::new(), Vec::new(), -1, 0);
+    check_framing(codec, batch.payload()).map_err(AdmitError::Compression)?;
+    let (mut record_errors, mut timestamp_errors, mut max_timestamp, mut index) =
+        (Vec::new(), Vec::new(), -1, 0);
     // The header counts one record per offset, so ascending offsets have no gaps.
-    let scanned = scan_within(&batch.with_create_time(), bytes_max, |record| {
-        if invalid.len() < FAULTS_MAX
-            && let Some(message) = record_problem(record, codec, config)
+    let scanned = scan_within(&batch.with_create_time(), max_bytes, |record| {
+        if record_errors.len() < MAX_RECORD_ERRORS
+            && let Some(message) = check_record(record, codec, config)
         {
-            invalid.push(RecordFault { index, message });
+            record_errors.push(InvalidRecordDetail { index, message });
         }
-        let at = record.timestamp;
-        let is_in_range = (earliest..=latest).contains(&at) || at == -1;
-        if by_creator && !is_in_range && mistimed.len() < FAULTS_MAX {
-            let message = format!("timestamp {at} is not within {earliest}..={latest}");
-            mistimed.push(RecordFault { index, message });
+        let timestamp = record.timestamp;
+        let is_in_range = (earliest..=latest).contains(&timestamp) || timestamp == -1;
+        if uses_create_time && !is_in_range && timestamp_errors.len() < MAX_RECORD_ERRORS {
+            let message = format!("timestamp {timestamp} is not within {earliest}..={latest}");
+            timestamp_errors.push(InvalidRecordDetail { index, message });
         }
-        (largest, index) = (largest.max(at), index + 1);
+        (max_timestamp, index) = (max_timestamp.max(timestamp), index + 1);
     });
     let payload = scanned.map_err(|error| match error {
-        ScanError::Compression(error) => AdmitError::Packed(error),
+        ScanError::Compression(error) => AdmitError::Compression(error),
         ScanError::Record(error) => AdmitError::Records(error),
     })?;
-    if !mistimed.is_empty() {
-        return Err(AdmitError::InvalidTimestamp { faults: mistimed });
+    if !timestamp_errors.is_empty() {
+        return Err(AdmitError::InvalidTimestamp { record_errors: timestamp_errors });
     }
-    match invalid.first().map(|first| first.message.clone()) {
-        Some(message) => Err(AdmitError::InvalidRecord { message, faults: invalid }),
-        None => Ok(Some((largest, payload))),
+    match record_errors.first().map(|first| first.message.clone()) {
+        Some(message) => Err(AdmitError::InvalidRecord { message, record_errors }),
+        None => Ok(Some((max_timestamp, payload))),
     }
 }
 
 /// Why the topic does not accept a well-formed record.
-fn record_problem(record: &Outline, codec: Codec, config: &LogConfig) -> Option<String> {
-    let (size, max) = (record.size, config.record_bytes_max);
+fn check_record(record: &RecordSummary, codec: Codec, config: &LogConfig) -> Option<String> {
+    let (size, max) = (record.size, config.max_record_bytes);
     // max.message.bytes already limits an uncompressed record.
     if codec != Codec::None && size > max {
         return Some(format!(

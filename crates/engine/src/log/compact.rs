@@ -20,16 +20,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use sha2::{Digest, Sha256};
-use wire::record::{Header, Outline};
+use wire::record::{Header, RecordSummary};
 
 use super::config::LogConfig;
 use super::epochs::Epochs;
-use super::retain::SegmentFacts;
+use super::retain::SegmentInfo;
 use crate::ids::Offset;
 
 /// What the next pass is about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Compaction {
+pub struct CompactionPlan {
     /// So many of the oldest segments are written anew.
     pub segments: usize,
     /// The keys below were looked at before.
@@ -39,68 +39,71 @@ pub struct Compaction {
     /// No record goes, and none is looked at: those between these offsets become one segment ([`Manifest::merger`]).
     ///
     /// [`Manifest::merger`]: crate::tier::Manifest::merger
-    pub keeps_all: bool,
+    pub merge_only: bool,
 }
 
-impl Compaction {
+impl CompactionPlan {
     /// Room for the keys of the dirty part, as far as these bytes reach.
-    pub fn keys(&self, bytes_max: usize) -> Keys {
-        Keys::new(usize::try_from(self.to - self.from).unwrap_or(usize::MAX), bytes_max)
+    pub fn new_offset_map(&self, max_bytes: usize) -> OffsetMap {
+        OffsetMap::new(usize::try_from(self.to - self.from).unwrap_or(usize::MAX), max_bytes)
     }
 }
 
 /// Plans a pass; `None` if there is not enough to gain. `sealed` ascend, and do without the active segment. Nothing at
 /// `bound` or behind it may be touched: it is not stable, or not flushed.
 pub fn plan(
-    sealed: &[SegmentFacts],
-    cleaned: Offset,
-    bound: Offset,
+    sealed: &[SegmentInfo],
+    cleaned_offset: Offset,
+    first_uncleanable_offset: Offset,
     config: &LogConfig,
     now_ms: i64,
-) -> Option<Compaction> {
+) -> Option<CompactionPlan> {
     if !config.compact {
         return None;
     }
     let lag_ms = config.compaction_lag_min_ms;
-    let is_due = |one: &&SegmentFacts| {
+    let is_cleanable = |segment: &&SegmentInfo| {
         // Where none is left alone, one from the future is not either.
-        let is_left_alone = lag_ms > 0 && now_ms.saturating_sub(one.newest_ms) < lag_ms;
-        one.end <= bound && !is_left_alone
+        let is_too_recent = lag_ms > 0 && now_ms.saturating_sub(segment.newest_ms) < lag_ms;
+        segment.end <= first_uncleanable_offset && !is_too_recent
     };
-    let ready = sealed.iter().take_while(is_due).count();
-    let ready = &sealed[..ready];
-    let last = ready.last()?;
-    let dirty = || ready.iter().filter(|one| one.end > cleaned);
-    let size =
-        |some: &mut dyn Iterator<Item = &SegmentFacts>| some.map(|one| one.size).sum::<u64>();
-    let (dirty_bytes, all) = (size(&mut dirty()), size(&mut ready.iter()));
-    let is_old =
-        dirty().any(|one| now_ms.saturating_sub(one.oldest_ms) > config.compaction_lag_max_ms);
-    let is_worth_it = dirty_bytes as f64 >= all as f64 * config.dirty_ratio_min;
-    (dirty_bytes > 0 && (is_old || is_worth_it)).then_some(Compaction {
-        segments: ready.len(),
-        from: cleaned.max(ready[0].base),
+    let cleanable = sealed.iter().take_while(is_cleanable).count();
+    let cleanable = &sealed[..cleanable];
+    let last = cleanable.last()?;
+    let dirty = || cleanable.iter().filter(|segment| segment.end > cleaned_offset);
+    let total_size = |segments: &mut dyn Iterator<Item = &SegmentInfo>| {
+        segments.map(|segment| segment.size).sum::<u64>()
+    };
+    let (dirty_bytes, total_bytes) = (total_size(&mut dirty()), total_size(&mut cleanable.iter()));
+    let is_overdue = dirty()
+        .any(|segment| now_ms.saturating_sub(segment.oldest_ms) > config.compaction_lag_max_ms);
+    let exceeds_dirty_ratio = dirty_bytes as f64 >= total_bytes as f64 * config.dirty_ratio_min;
+    (dirty_bytes > 0 && (is_overdue || exceeds_dirty_ratio)).then_some(CompactionPlan {
+        segments: cleanable.len(),
+        from: cleaned_offset.max(cleanable[0].base),
         to: last.end,
-        keeps_all: false,
+        merge_only: false,
     })
 }
 
 /// The newest offset of each key, by a digest of 128 bits that nobody can aim at. Takes the room that it is given at once.
-pub struct Keys {
+pub struct OffsetMap {
     /// Open addressing; an offset of -1 is room.
     slots: Vec<([u64; 2], Offset)>,
     len: usize,
 }
 
-impl Keys {
+impl OffsetMap {
     /// Bytes that one key takes.
     const SLOT_BYTES: usize = size_of::<([u64; 2], Offset)>();
 
     /// Room for so many keys, as far as these bytes reach.
-    pub fn new(keys: usize, bytes_max: usize) -> Self {
+    pub fn new(key_count: usize, max_bytes: usize) -> Self {
         // A third stays free, so that what is looked for is found within a few steps.
-        let slots =
-            keys.saturating_mul(3).div_ceil(2).clamp(16, (bytes_max / Self::SLOT_BYTES).max(16));
+        let slots = key_count
+            .saturating_mul(3)
+            .div_ceil(2)
+            .clamp(16, (max_bytes / Self::SLOT_BYTES).max(16));
         Self { slots: vec![([0; 2], -1); slots], len: 0 }
     }
 
@@ -127,9 +130,9 @@ impl Keys {
         assert!(!self.is_full(), "there is room for one more");
         let digest = digest(key);
         let slot = self.slot(digest);
-        let (of, newest) = &mut self.slots[slot];
-        self.len += usize::from(*newest < 0);
-        (*of, *newest) = (digest, offset);
+        let (slot_digest, slot_offset) = &mut self.slots[slot];
+        self.len += usize::from(*slot_offset < 0);
+        (*slot_digest, *slot_offset) = (digest, offset);
     }
 
     /// The newest offset of the key, if one was put.
@@ -152,39 +155,41 @@ impl Keys {
 
 fn digest(key: &[u8]) -> [u64; 2] {
     let digest = Sha256::digest(key);
-    [0, 8].map(|at| u64::from_be_bytes(*digest[at..].first_chunk().expect("there are 32 bytes")))
+    [0, 8].map(|start| {
+        u64::from_be_bytes(*digest[start..].first_chunk().expect("there are 32 bytes"))
+    })
 }
 
 /// Where a transaction lies that was aborted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Aborted {
+pub struct AbortedRange {
     /// Its producer.
     pub producer_id: i64,
     /// Its first offset.
-    pub first: Offset,
+    pub first_offset: Offset,
     /// The offset of its end.
-    pub last: Offset,
+    pub last_offset: Offset,
 }
 
 /// All transactions that were aborted.
 #[derive(Clone, Debug, Default)]
-pub struct Aborts(BTreeMap<(i64, Offset), Offset>);
+pub struct AbortedTransactions(BTreeMap<(i64, Offset), Offset>);
 
-impl FromIterator<Aborted> for Aborts {
+impl FromIterator<AbortedRange> for AbortedTransactions {
     /// One may be told of twice: a log that began in its midst does not know how early it began.
-    fn from_iter<I: IntoIterator<Item = Aborted>>(all: I) -> Self {
-        let mut aborts = BTreeMap::new();
-        for Aborted { producer_id, first, last } in all {
-            let earliest = aborts.entry((producer_id, last)).or_insert(first);
+    fn from_iter<I: IntoIterator<Item = AbortedRange>>(transactions: I) -> Self {
+        let mut first_offsets = BTreeMap::new();
+        for AbortedRange { producer_id, first_offset: first, last_offset: last } in transactions {
+            let earliest = first_offsets.entry((producer_id, last)).or_insert(first);
             *earliest = first.min(*earliest);
         }
-        Self(aborts)
+        Self(first_offsets)
     }
 }
 
-impl Aborts {
+impl AbortedTransactions {
     /// Whether the batch with this header is of one of them: as if it had never been written, for its keys as well.
-    pub fn hold(&self, header: &Header) -> bool {
+    pub fn contains(&self, header: &Header) -> bool {
         if !header.is_transactional() || header.is_control() {
             return false;
         }
@@ -198,126 +203,150 @@ impl Aborts {
 
 /// What becomes of a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fate {
+pub enum BatchRetention {
     /// It stays as it is.
-    Stays,
+    Retain,
     /// Its records are asked for one by one ([`Cleaning::stays`]).
-    ByRecord,
+    FilterRecords,
     /// It stays, and may go from [`Cleaning::horizon_ms`] on.
-    Marked,
+    SetDeleteHorizon,
     /// Nothing of it stays, but for its header if that [is needed](Cleaning::needs_header).
-    Goes,
+    Delete,
 }
 
 /// One pass over the batches of a log, oldest first.
-pub struct Cleaning {
+pub struct CleanerPass {
     /// The newest offset of keys between `from` and `to`, without what was aborted.
-    keys: Keys,
-    aborted: Aborts,
+    offset_map: OffsetMap,
+    aborted: AbortedTransactions,
     /// The last batch of each producer that is known.
-    newest: BTreeMap<i64, Offset>,
+    producer_last_offsets: BTreeMap<i64, Offset>,
     /// Those of the log.
     epochs: Epochs,
     /// Producers of whose transaction something was kept.
-    kept: BTreeSet<i64>,
+    producers_with_data: BTreeSet<i64>,
     now_ms: i64,
-    tombstones_ms: i64,
+    tombstone_retention_ms: i64,
     /// From here on no tombstone goes, and no end of a transaction.
-    covers_from: Offset,
+    retain_tombstones_from: Offset,
     /// From here on no pass has met one of these yet, whatever they say.
-    unmet_from: Offset,
+    ignore_horizons_from: Offset,
 }
 
-impl Cleaning {
+impl CleanerPass {
     /// `newest` holds the last offset of each producer that is known.
     pub fn new(
-        keys: Keys,
-        aborted: Aborts,
-        newest: BTreeMap<i64, Offset>,
+        offset_map: OffsetMap,
+        aborted: AbortedTransactions,
+        producer_last_offsets: BTreeMap<i64, Offset>,
         epochs: Epochs,
         config: &LogConfig,
         now_ms: i64,
     ) -> Self {
-        let tombstones_ms = config.tombstone_retention_ms;
-        let (kept, covers_from, unmet_from) = (BTreeSet::new(), Offset::MAX, Offset::MAX);
-        Self { keys, aborted, newest, epochs, kept, now_ms, tombstones_ms, covers_from, unmet_from }
+        let tombstone_retention_ms = config.tombstone_retention_ms;
+        let (producers_with_data, retain_tombstones_from, ignore_horizons_from) =
+            (BTreeSet::new(), Offset::MAX, Offset::MAX);
+        Self {
+            offset_map,
+            aborted,
+            producer_last_offsets,
+            epochs,
+            producers_with_data,
+            now_ms,
+            tombstone_retention_ms,
+            retain_tombstones_from,
+            ignore_horizons_from,
+        }
     }
 
     /// There may be older records, here or elsewhere, that only what lies at this offset or behind it covers: tombstones and
     /// ends of transactions stay from there on.
     #[must_use]
-    pub fn covering_from(self, offset: Offset) -> Self {
-        Self { covers_from: offset, ..self }
+    pub fn with_tombstones_retained_from(self, offset: Offset) -> Self {
+        Self { retain_tombstones_from: offset, ..self }
     }
 
     /// Batches from this offset on come from another log, where a pass may have met them. Here this is the first, and what
     /// they say of when their tombstones may go was about that one.
     #[must_use]
-    pub fn meeting_from(self, offset: Offset) -> Self {
-        Self { unmet_from: offset, ..self }
+    pub fn with_horizons_ignored_from(self, offset: Offset) -> Self {
+        Self { ignore_horizons_from: offset, ..self }
     }
 
     /// From when on what is marked now may go.
-    pub fn horizon_ms(&self) -> i64 {
-        self.now_ms.saturating_add(self.tombstones_ms)
+    pub fn new_delete_horizon_ms(&self) -> i64 {
+        self.now_ms.saturating_add(self.tombstone_retention_ms)
     }
 
     /// The same, if this is the first pass that meets the batch with this header.
-    pub fn marks(&self, header: &Header) -> Option<i64> {
-        self.horizon_of(header).is_none().then(|| self.horizon_ms())
+    pub fn delete_horizon_to_set(&self, header: &Header) -> Option<i64> {
+        self.delete_horizon(header).is_none().then(|| self.new_delete_horizon_ms())
     }
 
     /// From when on the tombstones of a batch may go, if a pass has met it before.
-    fn horizon_of(&self, header: &Header) -> Option<i64> {
-        header.delete_horizon_ms().filter(|_| header.base_offset < self.unmet_from)
+    fn delete_horizon(&self, header: &Header) -> Option<i64> {
+        header.delete_horizon_ms().filter(|_| header.base_offset < self.ignore_horizons_from)
     }
 
     /// What becomes of the batch with this header.
-    pub fn batch(&mut self, header: &Header) -> Fate {
+    pub fn batch_retention(&mut self, header: &Header) -> BatchRetention {
         if header.is_control() {
             // The end of a transaction of which something is left is needed for as long.
-            if self.kept.remove(&header.producer_id) {
-                return Fate::Stays;
+            if self.producers_with_data.remove(&header.producer_id) {
+                return BatchRetention::Retain;
             }
-            return match self.horizon_of(header) {
-                None => Fate::Marked,
-                Some(horizon) if self.may_go(header.base_offset, horizon) => Fate::Goes,
-                Some(_) => Fate::Stays,
+            return match self.delete_horizon(header) {
+                None => BatchRetention::SetDeleteHorizon,
+                Some(horizon) if self.is_removable(header.base_offset, horizon) => {
+                    BatchRetention::Delete
+                }
+                Some(_) => BatchRetention::Retain,
             };
         }
-        if self.aborted.hold(header) { Fate::Goes } else { Fate::ByRecord }
+        if self.aborted.contains(header) {
+            BatchRetention::Delete
+        } else {
+            BatchRetention::FilterRecords
+        }
     }
 
     /// Whether a record stays.
-    pub fn stays(&self, header: &Header, record: &Outline, key: Option<&[u8]>) -> bool {
+    pub fn should_retain_record(
+        &self,
+        header: &Header,
+        record: &RecordSummary,
+        key: Option<&[u8]>,
+    ) -> bool {
         // Nobody asks for what has no key, and such a topic takes none: it is from before it was compacted.
         let Some(key) = key else { return false };
-        let is_newest = self.keys.get(key).is_none_or(|newest| record.offset >= newest);
-        let may_go = |horizon| self.may_go(record.offset, horizon);
-        is_newest && (!record.is_tombstone || !self.horizon_of(header).is_some_and(may_go))
+        let is_latest =
+            self.offset_map.get(key).is_none_or(|latest_offset| record.offset >= latest_offset);
+        let is_removable = |horizon| self.is_removable(record.offset, horizon);
+        is_latest
+            && (!record.is_tombstone || !self.delete_horizon(header).is_some_and(is_removable))
     }
 
     /// Whether what says that something is gone has been there for long enough.
-    fn may_go(&self, offset: Offset, horizon_ms: i64) -> bool {
-        self.now_ms >= horizon_ms && offset < self.covers_from
+    fn is_removable(&self, offset: Offset, horizon_ms: i64) -> bool {
+        self.now_ms >= horizon_ms && offset < self.retain_tombstones_from
     }
 
     /// Whether a batch without records is to stay all the same: it is its producer's last, or its leader's first.
     pub fn needs_header(&self, header: &Header) -> bool {
-        self.newest.get(&header.producer_id) == Some(&header.last_offset())
+        self.producer_last_offsets.get(&header.producer_id) == Some(&header.last_offset())
             || self.epochs.epoch_of(header.base_offset - 1)
                 != self.epochs.epoch_of(header.last_offset())
     }
 
     /// The batch is kept because it cannot be read. It may hold any key, so all later tombstones are kept too.
     pub fn keep_unreadable(&mut self, header: &Header) {
-        self.covers_from = self.covers_from.min(header.base_offset);
+        self.retain_tombstones_from = self.retain_tombstones_from.min(header.base_offset);
     }
 
     /// The batch was kept, or its header.
-    pub fn kept(&mut self, header: &Header) {
+    pub fn producers_with_data(&mut self, header: &Header) {
         if header.is_transactional() && !header.is_control() {
-            self.kept.insert(header.producer_id);
+            self.producers_with_data.insert(header.producer_id);
         }
     }
 }

@@ -14,37 +14,42 @@ fn config() -> LogConfig {
     }
 }
 
-fn planned(config: &LogConfig, cleaned: Offset, bound: Offset) -> Option<(usize, Offset, Offset)> {
-    let segment = |index: i64| SegmentFacts {
+fn plan_range(
+    config: &LogConfig,
+    cleaned_offset: Offset,
+    first_uncleanable_offset: Offset,
+) -> Option<(usize, Offset, Offset)> {
+    let segment = |index: i64| SegmentInfo {
         base: index * 10,
         end: index * 10 + 10,
         size: 100,
         oldest_ms: index * 1000,
         newest_ms: index * 1000,
     };
-    let sealed: Vec<SegmentFacts> = (0..4).map(segment).collect();
-    plan(&sealed, cleaned, bound, config, 5000).map(|it| (it.segments, it.from, it.to))
+    let sealed: Vec<SegmentInfo> = (0..4).map(segment).collect();
+    plan(&sealed, cleaned_offset, first_uncleanable_offset, config, 5000)
+        .map(|it| (it.segments, it.from, it.to))
 }
 
 #[test]
-fn what_is_sealed_stable_and_old_enough_is_compacted_once_it_is_half_of_all() {
-    assert_eq!(planned(&LogConfig::default(), 0, 50), None);
-    assert_eq!(planned(&config(), 0, 50), Some((4, 0, 40)));
-    assert_eq!(planned(&config(), 20, 50), Some((4, 20, 40)));
-    assert_eq!(planned(&config(), 30, 50), None, "a quarter is dirty");
-    assert_eq!(planned(&config(), 40, 50), None);
-    assert_eq!(planned(&config(), 0, 25), Some((2, 0, 20)));
-    assert_eq!(planned(&config(), 0, 5), None);
-    let young = LogConfig { compaction_lag_min_ms: 3500, ..config() };
-    assert_eq!(planned(&young, 0, 50), Some((2, 0, 20)));
-    let late = LogConfig { compaction_lag_max_ms: 1500, ..config() };
-    assert_eq!(planned(&late, 30, 50), Some((4, 30, 40)), "it has waited for too long");
+fn sealed_stable_segments_are_compacted_at_the_dirty_ratio_or_max_lag() {
+    assert_eq!(plan_range(&LogConfig::default(), 0, 50), None);
+    assert_eq!(plan_range(&config(), 0, 50), Some((4, 0, 40)));
+    assert_eq!(plan_range(&config(), 20, 50), Some((4, 20, 40)));
+    assert_eq!(plan_range(&config(), 30, 50), None, "a quarter is dirty");
+    assert_eq!(plan_range(&config(), 40, 50), None);
+    assert_eq!(plan_range(&config(), 0, 25), Some((2, 0, 20)));
+    assert_eq!(plan_range(&config(), 0, 5), None);
+    let with_min_lag = LogConfig { compaction_lag_min_ms: 3500, ..config() };
+    assert_eq!(plan_range(&with_min_lag, 0, 50), Some((2, 0, 20)));
+    let with_max_lag = LogConfig { compaction_lag_max_ms: 1500, ..config() };
+    assert_eq!(plan_range(&with_max_lag, 30, 50), Some((4, 30, 40)), "it has waited for too long");
 }
 
 /// Whoever writes one has a clock of their own.
 #[test]
-fn a_record_from_the_future_keeps_nothing_behind_it_from_being_compacted() {
-    let segment = |index: i64, newest_ms| SegmentFacts {
+fn future_timestamp_does_not_block_compaction() {
+    let segment = |index: i64, newest_ms| SegmentInfo {
         base: index * 10,
         end: index * 10 + 10,
         size: 100,
@@ -52,15 +57,16 @@ fn a_record_from_the_future_keeps_nothing_behind_it_from_being_compacted() {
         newest_ms,
     };
     let sealed = [segment(0, 1_000_000), segment(1, 1000)];
-    let planned = |config: &LogConfig| plan(&sealed, 0, 50, config, 5000).map(|it| it.segments);
-    assert_eq!(planned(&config()), Some(2));
-    let young = LogConfig { compaction_lag_min_ms: 1, ..config() };
-    assert_eq!(planned(&young), None, "it is to be left alone for a while");
+    let planned_segments =
+        |config: &LogConfig| plan(&sealed, 0, 50, config, 5000).map(|it| it.segments);
+    assert_eq!(planned_segments(&config()), Some(2));
+    let with_min_lag = LogConfig { compaction_lag_min_ms: 1, ..config() };
+    assert_eq!(planned_segments(&with_min_lag), None, "it is to be left alone for a while");
 }
 
 #[test]
-fn the_newest_offset_of_each_key_is_known_until_there_is_no_room() {
-    let mut keys = Keys::new(3000, 1 << 20);
+fn offset_map_keeps_the_latest_offset_per_key_until_full() {
+    let mut keys = OffsetMap::new(3000, 1 << 20);
     for round in 0..3 {
         for key in 0i64..1000 {
             keys.put(&key.to_be_bytes(), round * 1000 + key);
@@ -69,9 +75,9 @@ fn the_newest_offset_of_each_key_is_known_until_there_is_no_room() {
     assert_eq!(keys.len(), 1000);
     assert!((0i64..1000).all(|key| keys.get(&key.to_be_bytes()) == Some(2000 + key)));
     assert_eq!(keys.get(b"another"), None);
-    let mut few = Keys::new(1000, 100);
-    (0..10).for_each(|key: u8| few.put(&[key], 0));
-    assert!(few.is_full());
+    let mut small_map = OffsetMap::new(1000, 100);
+    (0..10).for_each(|key: u8| small_map.put(&[key], 0));
+    assert!(small_map.is_full());
 }
 
 /// A record for each letter, with a value if it is a capital.
@@ -92,12 +98,13 @@ fn batch(base_offset: Offset, text: &str) -> BatchBuilder {
 }
 
 /// Which letters stay of a batch.
-fn left(cleaning: &Cleaning, builder: &BatchBuilder, text: &str) -> String {
+fn retained_keys(pass: &CleanerPass, builder: &BatchBuilder, text: &str) -> String {
     let bytes = builder.finish();
     let batch = Batch::parse(&bytes).expect("it was just built");
-    let mut stays = Vec::new();
-    scan_keys(&batch, |it, key| stays.push(cleaning.stays(batch.header(), it, key))).unwrap();
-    text.chars().zip(stays).filter_map(|(letter, stays)| stays.then_some(letter)).collect()
+    let mut retained = Vec::new();
+    scan_keys(&batch, |it, key| retained.push(pass.should_retain_record(batch.header(), it, key)))
+        .unwrap();
+    text.chars().zip(retained).filter_map(|(letter, retained)| retained.then_some(letter)).collect()
 }
 
 fn header(builder: &BatchBuilder) -> Header {
@@ -105,22 +112,29 @@ fn header(builder: &BatchBuilder) -> Header {
 }
 
 #[test]
-fn a_record_stays_until_there_is_a_newer_one_for_its_key() {
-    let mut keys = Keys::new(10, 1 << 10);
+fn record_is_retained_until_its_key_has_a_newer_one() {
+    let mut keys = OffsetMap::new(10, 1 << 10);
     keys.put(b"a", 10);
     keys.put(b"b", 2);
-    let cleaning =
-        Cleaning::new(keys, Aborts::default(), BTreeMap::new(), Epochs::default(), &config(), 0);
-    assert_eq!(left(&cleaning, &batch(0, "ABBc"), "ABBc"), "Bc", "0 a, 1 b, 2 b, 3 c");
-    assert_eq!(left(&cleaning, &batch(10, "A"), "A"), "A");
+    let pass = CleanerPass::new(
+        keys,
+        AbortedTransactions::default(),
+        BTreeMap::new(),
+        Epochs::default(),
+        &config(),
+        0,
+    );
+    assert_eq!(retained_keys(&pass, &batch(0, "ABBc"), "ABBc"), "Bc", "0 a, 1 b, 2 b, 3 c");
+    assert_eq!(retained_keys(&pass, &batch(10, "A"), "A"), "A");
 }
 
 #[test]
-fn aborted_records_go_and_their_end_follows_later() {
-    let keys = Keys::new(10, 1 << 10);
-    let aborted = [10, 12].map(|first| Aborted { producer_id: 7, first, last: 20 });
+fn aborted_batches_are_deleted_before_their_marker() {
+    let keys = OffsetMap::new(10, 1 << 10);
+    let aborted =
+        [10, 12].map(|first| AbortedRange { producer_id: 7, first_offset: first, last_offset: 20 });
     let newest = BTreeMap::from([(7, 12)]);
-    let mut cleaning = Cleaning::new(
+    let mut pass = CleanerPass::new(
         keys,
         aborted.into_iter().collect(),
         newest,
@@ -128,30 +142,40 @@ fn aborted_records_go_and_their_end_follows_later() {
         &config(),
         500,
     );
-    let mut of = |producer: i64, offset: Offset, text: &str| {
+    let mut decide = |producer: i64, offset: Offset, text: &str| {
         let mut builder = batch(offset, text).producer(producer, 0, 0);
         builder.transactional = true;
         let header = header(&builder);
-        (cleaning.batch(&header), cleaning.needs_header(&header))
+        (pass.batch_retention(&header), pass.needs_header(&header))
     };
-    assert_eq!(of(7, 10, "AB"), (Fate::Goes, false));
-    assert_eq!(of(7, 12, "A"), (Fate::Goes, true), "its producer's last");
-    assert_eq!(of(8, 13, "A"), (Fate::ByRecord, false));
-    assert_eq!(of(7, 21, "A"), (Fate::ByRecord, false), "another transaction");
-    assert_eq!(cleaning.horizon_ms(), 1500);
+    assert_eq!(decide(7, 10, "AB"), (BatchRetention::Delete, false));
+    assert_eq!(decide(7, 12, "A"), (BatchRetention::Delete, true), "its producer's last");
+    assert_eq!(decide(8, 13, "A"), (BatchRetention::FilterRecords, false));
+    assert_eq!(decide(7, 21, "A"), (BatchRetention::FilterRecords, false), "another transaction");
+    assert_eq!(pass.new_delete_horizon_ms(), 1500);
 }
 
 #[test]
-fn the_end_of_a_transaction_stays_while_something_of_it_is_there() {
-    let keys = Keys::new(10, 1 << 10);
-    let mut cleaning =
-        Cleaning::new(keys, Aborts::default(), BTreeMap::new(), Epochs::default(), &config(), 500);
+fn marker_is_retained_while_its_transaction_has_data() {
+    let keys = OffsetMap::new(10, 1 << 10);
+    let mut pass = CleanerPass::new(
+        keys,
+        AbortedTransactions::default(),
+        BTreeMap::new(),
+        Epochs::default(),
+        &config(),
+        500,
+    );
     let marker =
         wire::record::EndMarker { kind: wire::record::ControlType::Commit, coordinator_epoch: 0 };
     let end = Header::parse(&BatchBuilder::end_marker(7, 0, marker, 5)).expect("it was just built");
     let mut data = batch(0, "A").producer(7, 0, 0);
     data.transactional = true;
-    cleaning.kept(&header(&data));
-    assert_eq!(cleaning.batch(&end), Fate::Stays);
-    assert_eq!(cleaning.batch(&end), Fate::Marked, "nothing was kept since");
+    pass.producers_with_data(&header(&data));
+    assert_eq!(pass.batch_retention(&end), BatchRetention::Retain);
+    assert_eq!(
+        pass.batch_retention(&end),
+        BatchRetention::SetDeleteHorizon,
+        "nothing was kept since"
+    );
 }

@@ -1,6 +1,6 @@
 //! The settings that a log obeys, as plain numbers. The broker maps a topic's settings to them.
 
-use wire::record::{Packing, TimestampType};
+use wire::record::{CompressionConfig, TimestampType};
 
 /// What `max.decompressed.message.bytes` is when it is no bound: no batch is that large.
 pub const RECORD_BYTES_UNBOUNDED: usize = 2_147_483_639;
@@ -25,9 +25,9 @@ pub struct LogConfig {
     /// `max.message.bytes`: the largest batch, as packed.
     pub max_message_bytes: u32,
     /// `compression.type` and its level; `None` keeps what the producer sent.
-    pub packing: Option<Packing>,
+    pub compression: Option<CompressionConfig>,
     /// `max.decompressed.message.bytes`: the largest record of a packed batch, unpacked.
-    pub record_bytes_max: usize,
+    pub max_record_bytes: usize,
     /// `message.timestamp.type`.
     pub timestamp_type: TimestampType,
     /// `message.timestamp.before.max.ms`.
@@ -47,19 +47,19 @@ pub struct LogConfig {
     /// `cleanup.policy` holds `delete`: retention applies.
     pub delete: bool,
     /// Unpack and check every packed batch, not only where the topic needs it.
-    pub validate_packed: bool,
+    pub validate_compressed: bool,
     /// `producer.id.expiration.ms`: forget a producer that was silent for so long.
     pub producer_id_expiration_ms: i64,
     /// `remote.storage.enable`: old segments go to a bucket.
-    pub tiering: Option<Tiering>,
+    pub tiering: Option<TieringConfig>,
 }
 
 /// What of a log is copied to the bucket when, and how much of that stays on local disk. Numbers are as in Kafka: -1 is
 /// without bound, but for what follows another setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Tiering {
+pub struct TieringConfig {
     /// `remote.log.copy.disable` is not set: segments are copied.
-    pub copies: bool,
+    pub copy_enabled: bool,
     /// `local.retention.ms`; -2 follows `retention.ms`.
     pub local_retention_ms: i64,
     /// `local.retention.bytes`; -2 follows `retention.bytes`.
@@ -70,11 +70,11 @@ pub struct Tiering {
     pub copy_lag_bytes: i64,
 }
 
-impl Default for Tiering {
+impl Default for TieringConfig {
     /// Kafka 4.4's defaults.
     fn default() -> Self {
         Self {
-            copies: true,
+            copy_enabled: true,
             local_retention_ms: -2,
             local_retention_bytes: -2,
             copy_lag_ms: 0,
@@ -85,56 +85,62 @@ impl Default for Tiering {
 
 /// How old records may become, and how many bytes there may be; `None` is without bound.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Bounds {
+pub struct LogLimits {
     /// Milliseconds.
     pub ms: Option<i64>,
     /// Bytes.
     pub bytes: Option<u64>,
 }
 
-impl Bounds {
+impl LogLimits {
     /// Whether a segment is too old by its newest record, or more than needed, since the `rest` behind it is enough.
-    pub fn exceeds(&self, newest_ms: i64, rest: u64, now_ms: i64) -> bool {
-        self.ms.is_some_and(|ms| now_ms.saturating_sub(newest_ms) > ms)
-            || self.bytes.is_some_and(|bytes| rest >= bytes)
+    pub fn is_exceeded(&self, max_timestamp_ms: i64, remaining_bytes: u64, now_ms: i64) -> bool {
+        self.ms.is_some_and(|ms| now_ms.saturating_sub(max_timestamp_ms) > ms)
+            || self.bytes.is_some_and(|bytes| remaining_bytes >= bytes)
     }
 }
 
 impl LogConfig {
     /// How much of the log is kept.
-    pub fn retention(&self) -> Bounds {
+    pub fn retention(&self) -> LogLimits {
         match self.delete {
-            true => Bounds { ms: self.retention_ms, bytes: self.retention_bytes },
-            false => Bounds::default(),
+            true => LogLimits { ms: self.retention_ms, bytes: self.retention_bytes },
+            false => LogLimits::default(),
         }
     }
 
     /// How much is kept on local disk of what is in the bucket as well.
-    pub fn local_retention(&self) -> Bounds {
-        let whole = self.retention();
+    pub fn local_retention(&self) -> LogLimits {
+        let total = self.retention();
         // As in Kafka, it is for logs that grow in the bucket.
-        let Some(tiering) = self.tiering.filter(|tiering| tiering.copies) else { return whole };
-        Bounds {
-            ms: bound(tiering.local_retention_ms, -2, whole.ms),
-            bytes: bound(tiering.local_retention_bytes, -2, whole.bytes),
+        let Some(tiering) = self.tiering.filter(|tiering| tiering.copy_enabled) else {
+            return total;
+        };
+        LogLimits {
+            ms: resolve_limit(tiering.local_retention_ms, -2, total.ms),
+            bytes: resolve_limit(tiering.local_retention_bytes, -2, total.bytes),
         }
     }
 
     /// How old a closed segment becomes, or how many bytes follow it, before it is copied to the bucket.
-    pub fn copy_lag(&self) -> Bounds {
-        let Some(tiering) = self.tiering else { return Bounds::default() };
+    pub fn copy_lag(&self) -> LogLimits {
+        let Some(tiering) = self.tiering else { return LogLimits::default() };
         let local = self.local_retention();
-        Bounds {
-            ms: bound(tiering.copy_lag_ms, -1, local.ms),
-            bytes: bound(tiering.copy_lag_bytes, -1, local.bytes),
+        LogLimits {
+            ms: resolve_limit(tiering.copy_lag_ms, -1, local.ms),
+            bytes: resolve_limit(tiering.copy_lag_bytes, -1, local.bytes),
         }
     }
 }
 
 /// The bound that `value` stands for, which may be that of `other`.
-fn bound<T: TryFrom<i64>>(value: i64, follows: i64, other: Option<T>) -> Option<T> {
+fn resolve_limit<T: TryFrom<i64>>(
+    value: i64,
+    inherit_value: i64,
+    inherited: Option<T>,
+) -> Option<T> {
     match value {
-        _ if value == follows => other,
+        _ if value == inherit_value => inherited,
         ..0 => None,
         _ => T::try_from(value).ok(),
     }
@@ -152,8 +158,8 @@ impl Default for LogConfig {
             retention_ms: Some(7 * 24 * 3_600_000),
             retention_bytes: None,
             max_message_bytes: 1_048_588,
-            packing: None,
-            record_bytes_max: RECORD_BYTES_UNBOUNDED,
+            compression: None,
+            max_record_bytes: RECORD_BYTES_UNBOUNDED,
             timestamp_type: TimestampType::CreateTime,
             timestamp_before_max_ms: i64::MAX,
             timestamp_after_max_ms: 3_600_000,
@@ -163,7 +169,7 @@ impl Default for LogConfig {
             compaction_lag_max_ms: i64::MAX,
             tombstone_retention_ms: 86_400_000,
             delete: true,
-            validate_packed: true,
+            validate_compressed: true,
             producer_id_expiration_ms: 86_400_000,
             tiering: None,
         }
@@ -175,7 +181,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_kept_locally_follows_the_log_and_copies_follow_that() {
+    fn local_retention_and_copy_lag_inherit_their_limits() {
         let config = |tiering| LogConfig {
             retention_ms: Some(100),
             retention_bytes: None,
@@ -184,27 +190,29 @@ mod tests {
         };
         let check =
             |tiering, local: (Option<i64>, Option<u64>), lag: (Option<i64>, Option<u64>)| {
-                let (config, bounds) = (config(tiering), |(ms, bytes)| Bounds { ms, bytes });
-                assert_eq!(config.local_retention(), bounds(local), "{tiering:?}");
-                assert_eq!(config.copy_lag(), bounds(lag), "{tiering:?}");
+                let (config, limits) = (config(tiering), |(ms, bytes)| LogLimits { ms, bytes });
+                assert_eq!(config.local_retention(), limits(local), "{tiering:?}");
+                assert_eq!(config.copy_lag(), limits(lag), "{tiering:?}");
             };
-        let kafkas = Tiering::default();
-        check(kafkas, (Some(100), None), (Some(0), None));
-        let late = Tiering { copy_lag_ms: -1, ..kafkas };
-        check(late, (Some(100), None), (Some(100), None));
-        let short = Tiering { local_retention_ms: 10, local_retention_bytes: 7, ..late };
+        let defaults = TieringConfig::default();
+        check(defaults, (Some(100), None), (Some(0), None));
+        let inherited_lag = TieringConfig { copy_lag_ms: -1, ..defaults };
+        check(inherited_lag, (Some(100), None), (Some(100), None));
+        let short =
+            TieringConfig { local_retention_ms: 10, local_retention_bytes: 7, ..inherited_lag };
         check(short, (Some(10), Some(7)), (Some(10), Some(7)));
-        let all = Tiering { local_retention_ms: -1, local_retention_bytes: -1, ..late };
-        check(all, (None, None), (None, None));
-        let mixed = Tiering { copy_lag_ms: 5, copy_lag_bytes: 0, ..short };
+        let unlimited =
+            TieringConfig { local_retention_ms: -1, local_retention_bytes: -1, ..inherited_lag };
+        check(unlimited, (None, None), (None, None));
+        let mixed = TieringConfig { copy_lag_ms: 5, copy_lag_bytes: 0, ..short };
         check(mixed, (Some(10), Some(7)), (Some(5), Some(0)));
-        check(Tiering { copies: false, ..short }, (Some(100), None), (Some(100), None));
+        check(TieringConfig { copy_enabled: false, ..short }, (Some(100), None), (Some(100), None));
     }
 
     #[test]
-    fn without_deletion_nothing_is_too_old() {
+    fn nothing_expires_without_the_delete_policy() {
         let config = LogConfig { delete: false, ..LogConfig::default() };
-        assert_eq!(config.retention(), Bounds::default());
-        assert!(!config.retention().exceeds(0, u64::MAX, i64::MAX));
+        assert_eq!(config.retention(), LogLimits::default());
+        assert!(!config.retention().is_exceeded(0, u64::MAX, i64::MAX));
     }
 }

@@ -37,9 +37,10 @@ pub struct EpochsError {
 impl Epochs {
     /// These epochs, if they ascend in both epoch and start.
     pub fn from_starts(starts: Vec<EpochStart>) -> Option<Self> {
-        let ascend =
-            |one: &EpochStart, next: &EpochStart| one.epoch < next.epoch && one.start <= next.start;
-        starts.is_sorted_by(ascend).then_some(Self { starts })
+        let ascends = |previous: &EpochStart, next: &EpochStart| {
+            previous.epoch < next.epoch && previous.start <= next.start
+        };
+        starts.is_sorted_by(ascends).then_some(Self { starts })
     }
 
     /// The epochs, ascending.
@@ -51,8 +52,8 @@ impl Epochs {
     #[must_use]
     pub fn within(&self, offsets: Range<Offset>) -> Self {
         let first = self.starts.partition_point(|it| it.start <= offsets.start).saturating_sub(1);
-        let begun = self.starts[first..].iter().take_while(|it| it.start < offsets.end);
-        Self { starts: begun.copied().collect() }
+        let overlapping = self.starts[first..].iter().take_while(|it| it.start < offsets.end);
+        Self { starts: overlapping.copied().collect() }
     }
 
     /// The newest epoch.
@@ -64,14 +65,14 @@ impl Epochs {
     /// contradict it (a later start, or a newer epoch) go: they were never committed. A leader that wrote
     /// nothing leaves such an entry behind.
     pub fn assign(&mut self, epoch: LeaderEpoch, start: Offset) -> bool {
-        let before = self.starts.len();
-        let goes_on = |entry: &EpochStart| entry.epoch == epoch && entry.start <= start;
-        self.starts.retain(|it| goes_on(it) || (it.epoch < epoch && it.start < start));
+        let previous_len = self.starts.len();
+        let continues = |entry: &EpochStart| entry.epoch == epoch && entry.start <= start;
+        self.starts.retain(|it| continues(it) || (it.epoch < epoch && it.start < start));
         let is_known = self.latest().is_some_and(|last| last.epoch == epoch);
         if !is_known {
             self.starts.push(EpochStart { epoch, start });
         }
-        !is_known || self.starts.len() != before
+        !is_known || self.starts.len() != previous_len
     }
 
     /// The records from `start` to before `end` were all written in `epoch`, as they themselves say; says whether that was
@@ -82,44 +83,45 @@ impl Epochs {
         if start >= end {
             return false;
         }
-        let before = self.starts.len();
-        let within = |it: &EpochStart| start < it.start && it.start < end && it.epoch != epoch;
-        self.starts.retain(|it| !within(it));
-        let had_others = self.starts.len() != before;
+        let previous_len = self.starts.len();
+        let conflicts = |it: &EpochStart| start < it.start && it.start < end && it.epoch != epoch;
+        self.starts.retain(|it| !conflicts(it));
+        let removed_any = self.starts.len() != previous_len;
         let is_known = self.epoch_of(start) == Some(epoch);
-        (!is_known && self.assign(epoch, start)) || had_others
+        (!is_known && self.assign(epoch, start)) || removed_any
     }
 
     /// A compacted log has no batch in this `gap`, and one of the epoch `next` behind it. Others that begin within go: their
     /// leaders wrote nothing, or the first batch would be there. Says whether there were any.
-    pub fn skip(&mut self, gap: Range<Offset>, next: LeaderEpoch) -> bool {
-        let before = self.starts.len();
-        self.starts.retain(|it| it.epoch == next || !gap.contains(&it.start));
-        self.starts.len() != before
+    pub fn remove_in_gap(&mut self, gap: Range<Offset>, next_epoch: LeaderEpoch) -> bool {
+        let previous_len = self.starts.len();
+        self.starts.retain(|it| it.epoch == next_epoch || !gap.contains(&it.start));
+        self.starts.len() != previous_len
     }
 
     /// Forgets epochs that begin at `end` or later; says whether there were any.
     pub fn truncate_end(&mut self, end: Offset) -> bool {
-        let before = self.starts.len();
+        let previous_len = self.starts.len();
         self.starts.retain(|entry| entry.start < end);
-        self.starts.len() != before
+        self.starts.len() != previous_len
     }
 
     /// Forgets epochs that end at or before `start`; says whether anything changed.
     pub fn truncate_start(&mut self, start: Offset) -> bool {
-        let gone = self.starts.partition_point(|entry| entry.start <= start).saturating_sub(1);
-        let moved = self.starts.get(gone).is_some_and(|entry| entry.start < start);
-        self.starts.drain(..gone);
-        if moved {
+        let removed_count =
+            self.starts.partition_point(|entry| entry.start <= start).saturating_sub(1);
+        let start_moved = self.starts.get(removed_count).is_some_and(|entry| entry.start < start);
+        self.starts.drain(..removed_count);
+        if start_moved {
             self.starts[0].start = start;
         }
-        gone > 0 || moved
+        removed_count > 0 || start_moved
     }
 
     /// The epoch that wrote `offset`.
     pub fn epoch_of(&self, offset: Offset) -> Option<LeaderEpoch> {
-        let after = self.starts.partition_point(|entry| entry.start <= offset);
-        after.checked_sub(1).map(|index| self.starts[index].epoch)
+        let next_index = self.starts.partition_point(|entry| entry.start <= offset);
+        next_index.checked_sub(1).map(|index| self.starts[index].epoch)
     }
 
     /// The largest epoch that is at most `asked`, and where it ends in a log that ends at `log_end`. When
@@ -127,19 +129,19 @@ impl Epochs {
     /// all (the asker knows more), or none is known.
     pub fn end_offset_for(
         &self,
-        asked: LeaderEpoch,
+        requested: LeaderEpoch,
         log_end: Offset,
     ) -> Option<(LeaderEpoch, Offset)> {
         let latest = self.latest()?;
-        if asked.0 < 0 || asked > latest.epoch {
+        if requested.0 < 0 || requested > latest.epoch {
             return None;
         }
-        if asked == latest.epoch {
-            return Some((asked, log_end));
+        if requested == latest.epoch {
+            return Some((requested, log_end));
         }
-        let after = self.starts.partition_point(|entry| entry.epoch <= asked);
-        let end = self.starts[after].start;
-        let epoch = after.checked_sub(1).map_or(asked, |index| self.starts[index].epoch);
+        let next_index = self.starts.partition_point(|entry| entry.epoch <= requested);
+        let end = self.starts[next_index].start;
+        let epoch = next_index.checked_sub(1).map_or(requested, |index| self.starts[index].epoch);
         Some((epoch, end))
     }
 
@@ -191,23 +193,28 @@ mod tests {
     }
 
     #[test]
-    fn some_offsets_have_the_epochs_that_they_had_among_all() {
-        let all = epochs(&[(1, 2), (3, 5), (4, 6), (7, 9)]);
+    fn subrange_keeps_the_epoch_of_each_offset() {
+        let full = epochs(&[(1, 2), (3, 5), (4, 6), (7, 9)]);
         for (from, to) in (0..12).flat_map(|from| (from + 1..12).map(move |to| (from, to))) {
-            let some = all.within(from..to);
-            assert!((from..to).all(|at| some.epoch_of(at) == all.epoch_of(at)), "{from}..{to}");
+            let subset = full.within(from..to);
+            assert!(
+                (from..to).all(|offset| subset.epoch_of(offset) == full.epoch_of(offset)),
+                "{from}..{to}"
+            );
         }
-        assert_eq!(all.within(5..9), epochs(&[(3, 5), (4, 6)]));
+        assert_eq!(full.within(5..9), epochs(&[(3, 5), (4, 6)]));
     }
 
     #[test]
-    fn what_records_say_of_themselves_is_right() {
-        let check =
-            |known: &[(i32, i64)], (epoch, start, end), is_news, expected: &[(i32, i64)]| {
-                let mut epochs = epochs(known);
-                assert_eq!(epochs.confirm(LeaderEpoch(epoch), start, end), is_news);
-                assert_eq!(pairs(&epochs), expected, "{known:?} and {epoch} from {start} to {end}");
-            };
+    fn epochs_in_batches_override_the_cache() {
+        let check = |initial: &[(i32, i64)],
+                     (epoch, start, end),
+                     changed,
+                     expected: &[(i32, i64)]| {
+            let mut epochs = epochs(initial);
+            assert_eq!(epochs.confirm(LeaderEpoch(epoch), start, end), changed);
+            assert_eq!(pairs(&epochs), expected, "{initial:?} and {epoch} from {start} to {end}");
+        };
         check(&[(5, 0), (6, 100)], (5, 90, 130), true, &[(5, 0)]);
         check(&[(5, 0), (6, 100)], (5, 100, 130), true, &[(5, 0)]);
         check(&[(5, 0), (6, 100)], (5, 90, 100), false, &[(5, 0), (6, 100)]);
@@ -224,54 +231,54 @@ mod tests {
     }
 
     #[test]
-    fn the_end_of_an_epoch_is_the_start_of_the_next_known_one() {
-        let known = epochs(&[(2, 5), (3, 20), (7, 30)]);
-        let ask = |epoch| known.end_offset_for(LeaderEpoch(epoch), 50).map(|(e, o)| (e.0, o));
-        assert_eq!(ask(7), Some((7, 50)));
-        assert_eq!(ask(3), Some((3, 30)));
-        assert_eq!(ask(5), Some((3, 30)));
-        assert_eq!(ask(1), Some((1, 5)));
-        assert_eq!(ask(8), None);
-        assert_eq!(ask(-1), None);
+    fn epoch_ends_at_the_start_of_the_next_known_epoch() {
+        let cache = epochs(&[(2, 5), (3, 20), (7, 30)]);
+        let end_of = |epoch| cache.end_offset_for(LeaderEpoch(epoch), 50).map(|(e, o)| (e.0, o));
+        assert_eq!(end_of(7), Some((7, 50)));
+        assert_eq!(end_of(3), Some((3, 30)));
+        assert_eq!(end_of(5), Some((3, 30)));
+        assert_eq!(end_of(1), Some((1, 5)));
+        assert_eq!(end_of(8), None);
+        assert_eq!(end_of(-1), None);
         assert_eq!(Epochs::default().end_offset_for(LeaderEpoch(0), 50), None);
     }
 
     #[test]
-    fn an_assignment_removes_what_it_contradicts() {
-        let mut known = epochs(&[(1, 0), (2, 10), (3, 20)]);
-        assert!(!known.assign(LeaderEpoch(3), 25));
-        assert!(known.assign(LeaderEpoch(4), 15));
-        assert_eq!(pairs(&known), [(1, 0), (2, 10), (4, 15)]);
+    fn assign_removes_conflicting_entries() {
+        let mut cache = epochs(&[(1, 0), (2, 10), (3, 20)]);
+        assert!(!cache.assign(LeaderEpoch(3), 25));
+        assert!(cache.assign(LeaderEpoch(4), 15));
+        assert_eq!(pairs(&cache), [(1, 0), (2, 10), (4, 15)]);
     }
 
     #[test]
-    fn an_epoch_goes_on_where_a_newer_one_wrote_nothing() {
-        let mut known = epochs(&[(1, 0), (2, 10)]);
-        assert!(known.assign(LeaderEpoch(4), 20));
-        assert!(known.assign(LeaderEpoch(2), 20), "the fourth is gone");
-        assert_eq!(pairs(&known), [(1, 0), (2, 10)]);
-        assert!(!known.assign(LeaderEpoch(2), 30));
-        assert!(known.assign(LeaderEpoch(2), 5), "it begins earlier");
-        assert_eq!(pairs(&known), [(1, 0), (2, 5)]);
+    fn epoch_continues_where_a_newer_one_wrote_nothing() {
+        let mut cache = epochs(&[(1, 0), (2, 10)]);
+        assert!(cache.assign(LeaderEpoch(4), 20));
+        assert!(cache.assign(LeaderEpoch(2), 20), "the fourth is gone");
+        assert_eq!(pairs(&cache), [(1, 0), (2, 10)]);
+        assert!(!cache.assign(LeaderEpoch(2), 30));
+        assert!(cache.assign(LeaderEpoch(2), 5), "it begins earlier");
+        assert_eq!(pairs(&cache), [(1, 0), (2, 5)]);
     }
 
     #[test]
-    fn truncation_keeps_the_epoch_that_holds_the_cut() {
-        let mut known = epochs(&[(1, 0), (2, 10), (3, 20)]);
-        assert!(known.truncate_end(20));
-        assert_eq!(pairs(&known), [(1, 0), (2, 10)]);
-        assert!(known.truncate_start(12));
-        assert_eq!(pairs(&known), [(2, 12)]);
-        assert!(!known.truncate_start(12));
-        assert_eq!(known.epoch_of(11), None);
-        assert_eq!(known.epoch_of(12), Some(LeaderEpoch(2)));
+    fn truncation_keeps_the_epoch_that_contains_the_new_boundary() {
+        let mut cache = epochs(&[(1, 0), (2, 10), (3, 20)]);
+        assert!(cache.truncate_end(20));
+        assert_eq!(pairs(&cache), [(1, 0), (2, 10)]);
+        assert!(cache.truncate_start(12));
+        assert_eq!(pairs(&cache), [(2, 12)]);
+        assert!(!cache.truncate_start(12));
+        assert_eq!(cache.epoch_of(11), None);
+        assert_eq!(cache.epoch_of(12), Some(LeaderEpoch(2)));
     }
 
     #[test]
-    fn the_checkpoint_reads_back_and_damage_is_named() {
-        let known = epochs(&[(1, 0), (2, 10)]);
-        assert_eq!(known.encode(), format!("0\n{:054}\n1 0\n2 10\n", 2));
-        assert_eq!(Epochs::decode(&known.encode()), Ok(known));
+    fn checkpoint_round_trips_and_errors_name_the_line() {
+        let cache = epochs(&[(1, 0), (2, 10)]);
+        assert_eq!(cache.encode(), format!("0\n{:054}\n1 0\n2 10\n", 2));
+        assert_eq!(Epochs::decode(&cache.encode()), Ok(cache));
         assert_eq!(Epochs::decode("0\n0\n"), Ok(Epochs::default()));
         assert_eq!(Epochs::decode("0\n2\n1 0\n1 9\n"), Err(EpochsError { line: 4 }));
         assert_eq!(Epochs::decode("0\n3\n1 0\n2 9\n"), Err(EpochsError { line: 2 }));

@@ -26,8 +26,8 @@ pub mod state;
 pub mod transactions;
 pub mod verification;
 
-pub use admit::{AdmitError, RecordFault};
-pub use config::{Bounds, LogConfig, Tiering};
+pub use admit::{AdmitError, InvalidRecordDetail};
+pub use config::{LogConfig, LogLimits, TieringConfig};
 pub use epochs::{EpochStart, Epochs};
 pub use producers::{Producers, SequenceError};
 pub use state::LogState;

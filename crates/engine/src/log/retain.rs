@@ -13,7 +13,7 @@ use crate::ids::Offset;
 
 /// What is known of a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct SegmentFacts {
+pub struct SegmentInfo {
     /// Offset in its name.
     pub base: Offset,
     /// The offset after its last record.
@@ -28,7 +28,7 @@ pub struct SegmentFacts {
 
 /// What is to be done.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Retention {
+pub struct RetentionPlan {
     /// So many of the oldest segments go.
     pub segments: usize,
     /// The log's start afterwards.
@@ -38,58 +38,59 @@ pub struct Retention {
 /// Plans retention; `None` when all stays. `segments` ascend; the last one is active. What lies below `copied` is in the
 /// bucket.
 pub fn plan(
-    segments: &[SegmentFacts],
+    segments: &[SegmentInfo],
     state: &LogState,
-    copied: Offset,
+    remote_end: Offset,
     config: &LogConfig,
     now_ms: i64,
-) -> Option<Retention> {
-    let (whole, local) = (config.retention(), config.local_retention());
-    let mut total: u64 = segments.iter().map(|segment| segment.size).sum();
+) -> Option<RetentionPlan> {
+    let (total_limits, local_limits) = (config.retention(), config.local_retention());
+    let mut remaining_bytes: u64 = segments.iter().map(|segment| segment.size).sum();
     let (mut count, mut start) = (0, state.start());
     for (index, segment) in segments.iter().enumerate() {
         let is_active = index + 1 == segments.len();
         if segment.end > state.high_watermark() || (is_active && segment.size == 0) {
             break;
         }
-        total -= segment.size;
+        remaining_bytes -= segment.size;
         let below_start = !is_active && segment.end <= state.start();
-        let is_copied = segment.end <= copied;
-        let mut bounds = if is_copied { local } else { whole };
+        let is_uploaded = segment.end <= remote_end;
+        let mut limits = if is_uploaded { local_limits } else { total_limits };
         if is_active {
             // It is never too much.
-            bounds.bytes = None;
+            limits.bytes = None;
         }
-        let is_oldest = is_copied || state.start() >= copied;
-        let is_due = is_oldest && bounds.exceeds(segment.newest_ms, total, now_ms);
-        if !below_start && !is_due {
+        let leaves_no_gap = is_uploaded || state.start() >= remote_end;
+        let is_expired =
+            leaves_no_gap && limits.is_exceeded(segment.newest_ms, remaining_bytes, now_ms);
+        if !below_start && !is_expired {
             break;
         }
         count = index + 1;
-        if !is_copied {
+        if !is_uploaded {
             start = start.max(segment.end);
         }
     }
-    (count > 0).then_some(Retention { segments: count, start })
+    (count > 0).then_some(RetentionPlan { segments: count, start })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::log::Tiering;
+    use crate::log::TieringConfig;
 
-    fn check(config: &LogConfig, start: Offset, watermark: Offset) -> Option<(usize, Offset)> {
-        check_tiered(config, start, 0, watermark)
+    fn check(config: &LogConfig, start: Offset, high_watermark: Offset) -> Option<(usize, Offset)> {
+        check_tiered(config, start, 0, high_watermark)
     }
 
     fn check_tiered(
         config: &LogConfig,
         start: Offset,
-        copied: Offset,
-        watermark: Offset,
+        remote_end: Offset,
+        high_watermark: Offset,
     ) -> Option<(usize, Offset)> {
-        let segments: Vec<SegmentFacts> = (0..4)
-            .map(|index| SegmentFacts {
+        let segments: Vec<SegmentInfo> = (0..4)
+            .map(|index| SegmentInfo {
                 base: index * 10,
                 end: index * 10 + 10,
                 size: 100,
@@ -97,17 +98,17 @@ mod tests {
                 newest_ms: index * 1000,
             })
             .collect();
-        let state = LogState::new(start, 40, watermark);
-        plan(&segments, &state, copied, config, 4000).map(|plan| (plan.segments, plan.start))
+        let state = LogState::new(start, 40, high_watermark);
+        plan(&segments, &state, remote_end, config, 4000).map(|plan| (plan.segments, plan.start))
     }
 
     #[test]
-    fn only_committed_segments_that_are_due_go_oldest_first() {
-        let keep = LogConfig { retention_ms: None, ..LogConfig::default() };
-        let by_time = |ms| LogConfig { retention_ms: Some(ms), ..keep.clone() };
-        let by_size = |bytes| LogConfig { retention_bytes: Some(bytes), ..keep.clone() };
-        assert_eq!(check(&keep, 0, 40), None);
-        assert_eq!(check(&keep, 25, 40), Some((2, 25)));
+    fn only_committed_expired_segments_are_deleted_oldest_first() {
+        let unlimited = LogConfig { retention_ms: None, ..LogConfig::default() };
+        let by_time = |ms| LogConfig { retention_ms: Some(ms), ..unlimited.clone() };
+        let by_size = |bytes| LogConfig { retention_bytes: Some(bytes), ..unlimited.clone() };
+        assert_eq!(check(&unlimited, 0, 40), None);
+        assert_eq!(check(&unlimited, 25, 40), Some((2, 25)));
         assert_eq!(check(&by_time(2500), 0, 40), Some((2, 20)));
         assert_eq!(check(&by_time(2500), 0, 15), Some((1, 10)));
         assert_eq!(check(&by_time(0), 0, 40), Some((4, 40)));
@@ -117,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn a_compacted_topic_loses_nothing_to_age() {
+    fn compacted_topic_ignores_time_retention() {
         let config = LogConfig {
             retention_ms: Some(0),
             compact: true,
@@ -129,24 +130,25 @@ mod tests {
     }
 
     #[test]
-    fn what_is_in_the_bucket_goes_early_and_the_log_starts_where_it_did() {
-        let tiering = Tiering { local_retention_ms: 0, ..Tiering::default() };
-        let keep = LogConfig { retention_ms: None, tiering: Some(tiering), ..LogConfig::default() };
-        assert_eq!(check_tiered(&keep, 0, 0, 40), None, "nothing was copied");
-        assert_eq!(check_tiered(&keep, 0, 25, 40), Some((2, 0)));
-        assert_eq!(check_tiered(&keep, 5, 30, 15), Some((1, 5)));
-        assert_eq!(check_tiered(&keep, 25, 30, 40), Some((3, 25)));
-        let by_size = Tiering { local_retention_bytes: 200, ..Tiering::default() };
-        let by_size = LogConfig { tiering: Some(by_size), ..keep.clone() };
+    fn local_retention_deletes_uploaded_segments_and_keeps_the_log_start() {
+        let tiering = TieringConfig { local_retention_ms: 0, ..TieringConfig::default() };
+        let unlimited =
+            LogConfig { retention_ms: None, tiering: Some(tiering), ..LogConfig::default() };
+        assert_eq!(check_tiered(&unlimited, 0, 0, 40), None, "nothing was copied");
+        assert_eq!(check_tiered(&unlimited, 0, 25, 40), Some((2, 0)));
+        assert_eq!(check_tiered(&unlimited, 5, 30, 15), Some((1, 5)));
+        assert_eq!(check_tiered(&unlimited, 25, 30, 40), Some((3, 25)));
+        let by_size = TieringConfig { local_retention_bytes: 200, ..TieringConfig::default() };
+        let by_size = LogConfig { tiering: Some(by_size), ..unlimited.clone() };
         assert_eq!(check_tiered(&by_size, 0, 30, 40), Some((2, 0)));
-        let read_only = Tiering { copies: false, ..tiering };
-        let read_only = LogConfig { tiering: Some(read_only), ..keep };
+        let read_only = TieringConfig { copy_enabled: false, ..tiering };
+        let read_only = LogConfig { tiering: Some(read_only), ..unlimited };
         assert_eq!(check_tiered(&read_only, 0, 30, 40), None);
     }
 
     #[test]
-    fn what_is_not_in_the_bucket_stays_until_nothing_older_is_left_there() {
-        for tiering in [None, Some(Tiering::default())] {
+    fn unuploaded_segment_is_kept_until_no_older_remote_data_remains() {
+        for tiering in [None, Some(TieringConfig::default())] {
             let config = LogConfig { retention_ms: Some(1500), tiering, ..LogConfig::default() };
             assert_eq!(check_tiered(&config, 0, 0, 40), Some((3, 30)));
             assert_eq!(check_tiered(&config, 0, 10, 40), Some((1, 0)));

@@ -22,7 +22,7 @@ pub struct ActiveSegment {
 
 /// The batch that wants in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Incoming {
+pub struct IncomingBatch {
     /// Its bytes.
     pub size: usize,
     /// Its last offset.
@@ -40,7 +40,7 @@ pub const TIME_ENTRY_LEN: usize = 12;
 /// timestamps (so that replayed history rolls as it did), else by the wall clock.
 pub fn must_roll(
     active: &ActiveSegment,
-    incoming: &Incoming,
+    incoming: &IncomingBatch,
     config: &LogConfig,
     now_ms: i64,
 ) -> bool {
@@ -50,9 +50,9 @@ pub fn must_roll(
         None => now_ms.saturating_sub(active.created_ms),
     };
     let is_old = age_ms > config.segment_ms.saturating_sub(config.segment_jitter_ms);
-    let entries_max = config.index_size_max as usize;
-    let index_full = active.index_entries >= entries_max / INDEX_ENTRY_LEN
-        || active.time_entries + 1 >= entries_max / TIME_ENTRY_LEN;
+    let max_index_bytes = config.index_size_max as usize;
+    let index_full = active.index_entries >= max_index_bytes / INDEX_ENTRY_LEN
+        || active.time_entries + 1 >= max_index_bytes / TIME_ENTRY_LEN;
     // Positions and offsets in the index are 31 bits, relative to the segment.
     let overflows = incoming.last_offset - active.base > i64::from(i32::MAX);
     overflows || (active.size > 0 && (is_full || is_old || index_full))
@@ -70,23 +70,27 @@ mod tests {
         index_entries: 0,
         time_entries: 0,
     };
-    const INCOMING: Incoming = Incoming { size: 100, last_offset: 200, max_timestamp: 1000 };
+    const INCOMING: IncomingBatch =
+        IncomingBatch { size: 100, last_offset: 200, max_timestamp: 1000 };
 
-    fn rolls(active: ActiveSegment, incoming: Incoming) -> bool {
+    fn rolls(active: ActiveSegment, incoming: IncomingBatch) -> bool {
         let config = LogConfig { segment_bytes: 1000, segment_ms: 50, ..LogConfig::default() };
         must_roll(&active, &incoming, &config, 10_000)
     }
 
     #[test]
-    fn a_segment_rolls_when_full_old_or_out_of_offsets_but_never_when_empty() {
+    fn segment_rolls_when_full_old_or_out_of_offsets_unless_empty() {
         assert!(!rolls(ACTIVE, INCOMING));
-        assert!(rolls(ACTIVE, Incoming { size: 101, ..INCOMING }));
-        assert!(rolls(ACTIVE, Incoming { max_timestamp: 1051, ..INCOMING }));
-        assert!(!rolls(ACTIVE, Incoming { max_timestamp: -1, ..INCOMING }));
+        assert!(rolls(ACTIVE, IncomingBatch { size: 101, ..INCOMING }));
+        assert!(rolls(ACTIVE, IncomingBatch { max_timestamp: 1051, ..INCOMING }));
+        assert!(!rolls(ACTIVE, IncomingBatch { max_timestamp: -1, ..INCOMING }));
         assert!(rolls(ActiveSegment { first_timestamp: None, ..ACTIVE }, INCOMING));
-        assert!(rolls(ACTIVE, Incoming { last_offset: 101 + i64::from(i32::MAX), ..INCOMING }));
+        assert!(rolls(
+            ACTIVE,
+            IncomingBatch { last_offset: 101 + i64::from(i32::MAX), ..INCOMING }
+        ));
         assert!(rolls(ActiveSegment { index_entries: 10 << 17, ..ACTIVE }, INCOMING));
         let empty = ActiveSegment { size: 0, first_timestamp: None, ..ACTIVE };
-        assert!(!rolls(empty, Incoming { size: 5000, ..INCOMING }));
+        assert!(!rolls(empty, IncomingBatch { size: 5000, ..INCOMING }));
     }
 }

@@ -11,9 +11,9 @@
 
 use wire::record::batch::crc32c;
 
-use super::producers::{BatchMark, Producer, Producers};
+use super::producers::{BatchMetadata, Producer, Producers};
 
-const HEAD_LEN: usize = 6;
+const HEADER_LEN: usize = 6;
 const ENTRY_LEN: usize = 46;
 
 /// Why a snapshot cannot be used. Another one is then, or the log itself.
@@ -32,31 +32,31 @@ pub enum SnapshotError {
 
 /// The content of a snapshot file.
 pub fn encode(producers: &Producers) -> Vec<u8> {
-    let mut bytes = Vec::with_capacity(HEAD_LEN + 4 + producers.len() * ENTRY_LEN);
+    let mut bytes = Vec::with_capacity(HEADER_LEN + 4 + producers.len() * ENTRY_LEN);
     bytes.extend_from_slice(&1i16.to_be_bytes());
     bytes.extend_from_slice(&[0; 4]);
     let count = i32::try_from(producers.len()).expect("the number of producers is bounded");
     bytes.extend_from_slice(&count.to_be_bytes());
     for (id, producer) in producers.iter() {
-        let unknown = BatchMark {
+        let no_batch = BatchMetadata {
             last_sequence: producer.first_sequence - 1,
             last_offset: -1,
             offset_delta: 0,
             timestamp: -1,
         };
-        let last = producer.batches().last().copied().unwrap_or(unknown);
+        let last = producer.batches().last().copied().unwrap_or(no_batch);
         bytes.extend_from_slice(&id.to_be_bytes());
         bytes.extend_from_slice(&producer.epoch.to_be_bytes());
         bytes.extend_from_slice(&last.last_sequence.to_be_bytes());
         bytes.extend_from_slice(&last.last_offset.to_be_bytes());
         bytes.extend_from_slice(&last.offset_delta.to_be_bytes());
-        bytes.extend_from_slice(&producer.seen_ms.to_be_bytes());
+        bytes.extend_from_slice(&producer.last_seen_ms.to_be_bytes());
         bytes.extend_from_slice(&producer.coordinator_epoch.to_be_bytes());
-        let first = producer.transaction_first_offset.unwrap_or(-1);
-        bytes.extend_from_slice(&first.to_be_bytes());
+        let first_offset = producer.transaction_first_offset.unwrap_or(-1);
+        bytes.extend_from_slice(&first_offset.to_be_bytes());
     }
-    let crc = crc32c(&bytes[HEAD_LEN..]);
-    bytes[2..HEAD_LEN].copy_from_slice(&crc.to_be_bytes());
+    let crc = crc32c(&bytes[HEADER_LEN..]);
+    bytes[2..HEADER_LEN].copy_from_slice(&crc.to_be_bytes());
     bytes
 }
 
@@ -66,36 +66,37 @@ pub fn encode(producers: &Producers) -> Vec<u8> {
 /// # Errors
 /// When it is damaged or of another version.
 pub fn decode(bytes: &[u8], now_ms: i64) -> Result<Producers, SnapshotError> {
-    let length = SnapshotError::Length(bytes.len());
-    let (head, rest) = bytes.split_at_checked(HEAD_LEN).ok_or(length)?;
-    let version = i16::from_be_bytes([head[0], head[1]]);
+    let length_error = SnapshotError::Length(bytes.len());
+    let (header, rest) = bytes.split_at_checked(HEADER_LEN).ok_or(length_error)?;
+    let version = i16::from_be_bytes([header[0], header[1]]);
     if version != 1 {
         return Err(SnapshotError::Version(version));
     }
-    if crc32c(rest).to_be_bytes() != head[2..] {
+    if crc32c(rest).to_be_bytes() != header[2..] {
         return Err(SnapshotError::Checksum);
     }
-    let (count, entries) = rest.split_first_chunk::<4>().ok_or(length)?;
-    let count = usize::try_from(i32::from_be_bytes(*count)).map_err(|_| length)?;
+    let (count, entries) = rest.split_first_chunk::<4>().ok_or(length_error)?;
+    let count = usize::try_from(i32::from_be_bytes(*count)).map_err(|_| length_error)?;
     if count.checked_mul(ENTRY_LEN) != Some(entries.len()) {
-        return Err(length);
+        return Err(length_error);
     }
     let mut producers = Producers::default();
     for entry in entries.chunks_exact(ENTRY_LEN) {
-        let mut field = Field { entry };
-        let id = i64::from_be_bytes(field.take());
-        let mut producer = Producer::new(i16::from_be_bytes(field.take()), now_ms);
-        let mut last = BatchMark {
-            last_sequence: i32::from_be_bytes(field.take()),
-            last_offset: i64::from_be_bytes(field.take()),
-            offset_delta: i32::from_be_bytes(field.take()),
-            timestamp: i64::from_be_bytes(field.take()),
+        let mut reader = FieldReader { entry };
+        let id = i64::from_be_bytes(reader.take());
+        let mut producer = Producer::new(i16::from_be_bytes(reader.take()), now_ms);
+        let mut last = BatchMetadata {
+            last_sequence: i32::from_be_bytes(reader.take()),
+            last_offset: i64::from_be_bytes(reader.take()),
+            offset_delta: i32::from_be_bytes(reader.take()),
+            timestamp: i64::from_be_bytes(reader.take()),
         };
         // Without a timestamp nobody knows.
-        producer.seen_ms = if last.timestamp < 0 { now_ms } else { last.timestamp.min(now_ms) };
-        producer.coordinator_epoch = i32::from_be_bytes(field.take());
-        let first = i64::from_be_bytes(field.take());
-        producer.transaction_first_offset = (first >= 0).then_some(first);
+        producer.last_seen_ms =
+            if last.timestamp < 0 { now_ms } else { last.timestamp.min(now_ms) };
+        producer.coordinator_epoch = i32::from_be_bytes(reader.take());
+        let first_offset = i64::from_be_bytes(reader.take());
+        producer.transaction_first_offset = (first_offset >= 0).then_some(first_offset);
         if last.last_offset >= 0 {
             last.offset_delta = last.offset_delta.max(0);
             producer.push(last);
@@ -107,11 +108,11 @@ pub fn decode(bytes: &[u8], now_ms: i64) -> Result<Producers, SnapshotError> {
     Ok(producers)
 }
 
-struct Field<'a> {
+struct FieldReader<'a> {
     entry: &'a [u8],
 }
 
-impl Field<'_> {
+impl FieldReader<'_> {
     fn take<const N: usize>(&mut self) -> [u8; N] {
         let (field, rest) = self.entry.split_first_chunk::<N>().expect("an entry has all fields");
         self.entry = rest;

@@ -47,24 +47,24 @@ impl LogState {
     pub fn append(&mut self, end: Offset) {
         assert!(end >= self.end, "appending does not shorten a log");
         self.end = end;
-        self.check();
+        self.assert_invariants();
     }
 
     /// Moves the watermark forward, at most to the end; says whether it moved.
     pub fn commit(&mut self, high_watermark: Offset) -> bool {
-        let to = high_watermark.clamp(self.high_watermark, self.end);
-        let moved = to > self.high_watermark;
-        self.high_watermark = to;
-        self.check();
+        let new_offset = high_watermark.clamp(self.high_watermark, self.end);
+        let moved = new_offset > self.high_watermark;
+        self.high_watermark = new_offset;
+        self.assert_invariants();
         moved
     }
 
     /// Moves the start forward, at most to the watermark; says whether it moved.
     pub fn advance_start(&mut self, start: Offset) -> bool {
-        let to = start.clamp(self.start, self.high_watermark);
-        let moved = to > self.start;
-        self.start = to;
-        self.check();
+        let new_offset = start.clamp(self.start, self.high_watermark);
+        let moved = new_offset > self.start;
+        self.start = new_offset;
+        self.assert_invariants();
         moved
     }
 
@@ -72,10 +72,10 @@ impl LogState {
     pub fn truncate(&mut self, end: Offset) {
         self.end = end.clamp(self.start, self.end);
         self.high_watermark = self.high_watermark.min(self.end);
-        self.check();
+        self.assert_invariants();
     }
 
-    fn check(&self) {
+    fn assert_invariants(&self) {
         assert!(self.start <= self.high_watermark, "a log starts at or before its watermark");
         assert!(self.high_watermark <= self.end, "nothing is committed beyond the end");
     }

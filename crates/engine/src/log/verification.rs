@@ -24,12 +24,12 @@ impl Producers {
     /// commit aborted records.
     pub fn is_in_transaction(&self, producer: ProducerEpoch) -> Result<bool, SequenceError> {
         let ProducerEpoch { id: producer_id, epoch: found } = producer;
-        let Some(known) = self.get(producer_id) else { return Ok(false) };
-        match known.transaction_first_offset {
-            _ if found < known.epoch => {
-                Err(SequenceError::StaleEpoch { producer_id, current: known.epoch, found })
+        let Some(state) = self.get(producer_id) else { return Ok(false) };
+        match state.transaction_first_offset {
+            _ if found < state.epoch => {
+                Err(SequenceError::StaleEpoch { producer_id, current: state.epoch, found })
             }
-            Some(first_offset) if found > known.epoch => {
+            Some(first_offset) if found > state.epoch => {
                 Err(SequenceError::OpenTransaction { producer_id, first_offset })
             }
             first_offset => Ok(first_offset.is_some()),
@@ -42,12 +42,12 @@ impl Producers {
     /// If it is from a replaced coordinator, or for an earlier transaction.
     pub fn verify_marker(&self, marker: Marker) -> Result<(), SequenceError> {
         let ProducerEpoch { id: producer_id, epoch: found } = marker.producer;
-        let Some(known) = self.get(producer_id) else { return Ok(()) };
-        let needs_higher = marker.is_bumped && known.transaction_first_offset.is_some();
-        if found < known.epoch || (needs_higher && found == known.epoch) {
-            return Err(SequenceError::StaleEpoch { producer_id, current: known.epoch, found });
+        let Some(state) = self.get(producer_id) else { return Ok(()) };
+        let needs_higher_epoch = marker.is_bumped && state.transaction_first_offset.is_some();
+        if found < state.epoch || (needs_higher_epoch && found == state.epoch) {
+            return Err(SequenceError::StaleEpoch { producer_id, current: state.epoch, found });
         }
-        let (current, found) = (known.coordinator_epoch, marker.coordinator_epoch);
+        let (current, found) = (state.coordinator_epoch, marker.coordinator_epoch);
         if found < current {
             return Err(SequenceError::StaleCoordinator { producer_id, current, found });
         }
@@ -68,9 +68,9 @@ mod tests {
     }
 
     #[test]
-    fn only_its_own_batches_and_marker_may_follow_in_an_open_transaction() {
+    fn open_transaction_accepts_only_its_own_batches_and_marker() {
         let mut producers = Producers::default();
-        let (begun, _) = producers.apply(&data(4, 0, true), None, 0).unwrap();
+        let (undo_begin, _) = producers.apply(&data(4, 0, true), None, 0).unwrap();
         assert!(producers.check(&data(4, 1, true)).is_ok());
         assert!(producers.check(&data(4, 1, false)).is_err());
         assert!(producers.check(&data(5, 0, true)).is_err());
@@ -86,12 +86,12 @@ mod tests {
         let open = producers.clone();
         let end = EndMarker { kind: ControlType::Commit, coordinator_epoch: 7 };
         let header = Header::parse(&BatchBuilder::end_marker(1, 5, end, 0)).unwrap();
-        let (ended, _) = producers.apply(&header, Some(end), 0).unwrap();
+        let (undo_end, _) = producers.apply(&header, Some(end), 0).unwrap();
         assert!(producers.verify_marker(marker(5, 7)).is_ok(), "a retry");
         assert!(producers.verify_marker(marker(5, 6)).is_err());
-        producers.undo(ended);
+        producers.undo(undo_end);
         assert_eq!(producers, open);
-        producers.undo(begun);
+        producers.undo(undo_begin);
         assert_eq!(producers, Producers::default());
     }
 }

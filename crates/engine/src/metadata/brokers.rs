@@ -8,11 +8,11 @@ use config::{Durability, Listener};
 use crate::ids::BrokerId;
 
 use super::controller::{Controller, Decision};
-use super::features::{SupportedFeature, covers};
+use super::features::{SupportedFeature, supports_level};
 use super::image::{Broker, Drain, Partition, Topic};
-use super::partitions::{Change, is_live};
+use super::maintenance::broker_loads;
+use super::partitions::{PartitionChangeBuilder, is_live};
 use super::record::{Record, Resource};
-use super::upkeep::loads;
 
 /// How many producer ids a broker gets at once.
 const PRODUCER_IDS_PER_BLOCK: i64 = 1000;
@@ -43,9 +43,9 @@ pub struct Registration {
 
 impl Registration {
     /// Whether it has the disk that it had when it was registered last.
-    fn has_same_disk(&self, known: Option<&Broker>) -> bool {
-        match known {
-            Some(known) => known.directory == self.directory,
+    fn has_same_disk(&self, existing: Option<&Broker>) -> bool {
+        match existing {
+            Some(existing) => existing.directory == self.directory,
             // Of one that was unregistered only its disk still knows that it was there before.
             None => self.previous_epoch >= 0,
         }
@@ -85,7 +85,7 @@ pub enum RegisterBrokerError {
         "node {id} holds replicas and cannot become a dedicated controller; hint: drain it first, \
          or give it both roles"
     )]
-    HoldsReplicas {
+    HasReplicas {
         /// The id.
         id: BrokerId,
     },
@@ -131,11 +131,11 @@ impl Controller<'_> {
         cluster_id: &Arc<str>,
         registration: Registration,
     ) -> Decision<Result<i64, RegisterBrokerError>> {
-        let mut records = self.beginning(cluster_id);
+        let mut records = self.bootstrap_records(cluster_id);
         let mut image = self.image.clone();
         records.iter().for_each(|record| image.apply(record));
-        let begun = Controller { image: &image, settings: self.settings };
-        let mut decision = begun.register_broker(registration);
+        let controller = Controller { image: &image, settings: self.settings };
+        let mut decision = controller.register_broker(registration);
         if decision.reply.is_ok() {
             records.append(&mut decision.records);
             decision.records = records;
@@ -152,42 +152,42 @@ impl Controller<'_> {
         &self,
         registration: Registration,
     ) -> Decision<Result<i64, RegisterBrokerError>> {
-        let known = self.image.broker(registration.id).map(|broker| &**broker);
-        let has_same_disk = registration.has_same_disk(known);
+        let existing = self.image.broker(registration.id).map(|broker| &**broker);
+        let has_same_disk = registration.has_same_disk(existing);
         let Registration { id, incarnation, directory, listeners, rack, features, .. } =
             registration;
         let is_controller_only = registration.is_controller_only;
         if listeners.is_empty() {
-            return Decision::nothing(Err(RegisterBrokerError::NoListeners { id }));
+            return Decision::reply_only(Err(RegisterBrokerError::NoListeners { id }));
         }
-        if is_controller_only && loads(self.image).contains_key(&id) {
-            return Decision::nothing(Err(RegisterBrokerError::HoldsReplicas { id }));
+        if is_controller_only && broker_loads(self.image).contains_key(&id) {
+            return Decision::reply_only(Err(RegisterBrokerError::HasReplicas { id }));
         }
         if let Some((feature, level)) =
-            self.image.features().find(|(name, level)| !covers(&features, name, *level))
+            self.image.features().find(|(name, level)| !supports_level(&features, name, *level))
         {
             let feature = feature.into();
-            return Decision::nothing(Err(RegisterBrokerError::Feature { id, feature, level }));
+            return Decision::reply_only(Err(RegisterBrokerError::Feature { id, feature, level }));
         }
-        if let Some(known) = known.filter(|known| known.incarnation == incarnation) {
+        if let Some(existing) = existing.filter(|existing| existing.incarnation == incarnation) {
             let broker = Broker {
                 directory,
                 listeners,
                 rack,
                 features,
                 is_controller_only,
-                ..known.clone()
+                ..existing.clone()
             };
-            let (epoch, is_news) = (broker.epoch, *known != broker);
-            let records = is_news.then_some(Record::RegisterBroker { id, broker });
+            let (epoch, has_changed) = (broker.epoch, *existing != broker);
+            let records = has_changed.then_some(Record::RegisterBroker { id, broker });
             return Decision { records: records.into_iter().collect(), reply: Ok(epoch) };
         }
-        if registration.predecessor_is_alive && known.is_some() && !has_same_disk {
-            return Decision::nothing(Err(RegisterBrokerError::Duplicate { id }));
+        if registration.predecessor_is_alive && existing.is_some() && !has_same_disk {
+            return Decision::reply_only(Err(RegisterBrokerError::Duplicate { id }));
         }
         let epoch = self.image.last_broker_epoch() + 1;
-        let is_whole =
-            has_same_disk && known.is_some_and(|known| known.epoch == registration.previous_epoch);
+        let logs_complete = has_same_disk
+            && existing.is_some_and(|existing| existing.epoch == registration.previous_epoch);
         let broker = Broker {
             epoch,
             incarnation,
@@ -197,22 +197,23 @@ impl Controller<'_> {
             features,
             fenced: true,
             in_controlled_shutdown: false,
-            cordoned: known.is_some_and(|known| known.cordoned),
+            cordoned: existing.is_some_and(|existing| existing.cordoned),
             is_controller_only,
         };
         // An unregistered broker whose disk proves a complete log needs no recovery.
-        let is_known_by_disk = known.is_none() && has_same_disk;
+        let is_verified_by_disk = existing.is_none() && has_same_disk;
         let record = Record::RegisterBroker { id, broker };
-        let mut records = self.with_partitions_by_topic(id, record, |topic, partition, change| {
-            if is_whole {
-                change.leaves(id)
-            } else if self.image.has_unclean_recovery() && !is_known_by_disk {
-                let is_fsync = partition.isr == [id] && self.is_fsync(topic, partition);
-                change.restarts_unverified(id, has_same_disk, is_fsync)
-            } else {
-                change.loses(id, !has_same_disk)
-            }
-        });
+        let mut records =
+            self.with_partition_changes_by_topic(id, record, |topic, partition, change| {
+                if logs_complete {
+                    change.remove_from_isr(id)
+                } else if self.image.has_unclean_recovery() && !is_verified_by_disk {
+                    let is_fsync = partition.isr == [id] && self.is_fsync(topic, partition);
+                    change.restart_unverified(id, has_same_disk, is_fsync)
+                } else {
+                    change.mark_log_incomplete(id, !has_same_disk)
+                }
+            });
         if self.image.drain(id) == Some(Drain::Leadership) {
             // It was to give them away for this restart.
             records.push(Record::Drain { id, drain: None });
@@ -224,36 +225,41 @@ impl Controller<'_> {
     /// them: it does not prove that its logs are what its last registration left, and nobody else has more. That does not
     /// show in the records. What was acknowledged after it was on disk goes only with the disk. With unclean recovery,
     /// the later election is counted instead.
-    pub fn unproven(&self, registration: &Registration) -> u64 {
+    pub fn count_unclean_leaderships(&self, registration: &Registration) -> u64 {
         let id = registration.id;
-        let known = self.image.broker(id).map(|broker| &**broker);
-        let has_same_disk = registration.has_same_disk(known);
-        let is_proved = known.map_or(has_same_disk, |known| {
-            let is_whole = has_same_disk && known.epoch == registration.previous_epoch;
+        let existing = self.image.broker(id).map(|broker| &**broker);
+        let has_same_disk = registration.has_same_disk(existing);
+        let is_verified = existing.map_or(has_same_disk, |existing| {
+            let logs_complete = has_same_disk && existing.epoch == registration.previous_epoch;
             // The same request again was counted.
-            is_whole || known.incarnation == registration.incarnation
+            logs_complete || existing.incarnation == registration.incarnation
         });
-        if is_proved || self.image.has_unclean_recovery() {
+        if is_verified || self.image.has_unclean_recovery() {
             return 0;
         }
-        let is_last = |partition: &Partition| {
-            let mut holders = partition.isr.iter().chain(&partition.elr);
+        let is_last_complete_replica = |partition: &Partition| {
+            let mut complete_replicas = partition.isr.iter().chain(&partition.elr);
             // With an empty disk only the one replica that there is leads.
             let may_lead = has_same_disk || partition.replicas.len() == 1;
-            may_lead && partition.isr.contains(&id) && holders.all(|holder| *holder == id)
+            may_lead
+                && partition.isr.contains(&id)
+                && complete_replicas.all(|replica| *replica == id)
         };
         let mut count = 0;
         for topic in self.image.topics() {
-            if !topic.partitions.iter().any(is_last) {
+            if !topic.partitions.iter().any(is_last_complete_replica) {
                 continue;
             }
             let overrides = self.image.config(&Resource::Topic(topic.name.clone()));
-            let config = self.settings.topic_as_known(&overrides);
-            let is_on_disk = |it: &Partition| {
+            let config = self.settings.topic_lenient(&overrides);
+            let is_flushed = |it: &Partition| {
                 has_same_disk && topic.durability(&config, it) == Durability::Fsync
             };
-            let lack = topic.partitions.iter().filter(|it| is_last(it) && !is_on_disk(it));
-            count += lack.count() as u64;
+            let at_risk = topic
+                .partitions
+                .iter()
+                .filter(|it| is_last_complete_replica(it) && !is_flushed(it));
+            count += at_risk.count() as u64;
         }
         count
     }
@@ -266,14 +272,15 @@ impl Controller<'_> {
         id: BrokerId,
         epoch: i64,
     ) -> Decision<Result<(), UnregisterBrokerError>> {
-        if let Err(unknown) = self.registered(id, epoch) {
-            return Decision::nothing(Err(unknown.into()));
+        if let Err(error) = self.registered_broker(id, epoch) {
+            return Decision::reply_only(Err(error.into()));
         }
         if is_live(self.image, id) {
-            return Decision::nothing(Err(UnregisterBrokerError::Running { id }));
+            return Decision::reply_only(Err(UnregisterBrokerError::Running { id }));
         }
-        let gone = Record::UnregisterBroker { id, epoch };
-        let mut records = self.with_partitions_of(id, gone, |change| change.leaves(id));
+        let record = Record::UnregisterBroker { id, epoch };
+        let mut records =
+            self.with_partition_changes(id, record, |change| change.remove_from_isr(id));
         // It took the lease for its stop, and will not give it back.
         if self.image.lease().is_some_and(|lease| lease.broker == id) {
             records.push(Record::Lease { lease: None });
@@ -288,12 +295,12 @@ impl Controller<'_> {
         epoch: i64,
         cordoned: bool,
     ) -> Decision<Result<(), UnknownBroker>> {
-        let broker = match self.registered(id, epoch) {
-            Ok(broker) if broker.cordoned == cordoned => return Decision::nothing(Ok(())),
+        let broker = match self.registered_broker(id, epoch) {
+            Ok(broker) if broker.cordoned == cordoned => return Decision::reply_only(Ok(())),
             Ok(broker) => Broker { cordoned, ..broker.clone() },
-            Err(unknown) => return Decision::nothing(Err(unknown)),
+            Err(error) => return Decision::reply_only(Err(error)),
         };
-        Decision { records: vec![changed(id, &broker)], reply: Ok(()) }
+        Decision { records: vec![change_broker_record(id, &broker)], reply: Ok(()) }
     }
 
     /// Gives away the next producer ids.
@@ -310,63 +317,80 @@ impl Controller<'_> {
     }
 
     /// A broker, if it is registered with this epoch.
-    pub(super) fn registered(&self, id: BrokerId, epoch: i64) -> Result<&Broker, UnknownBroker> {
+    pub(super) fn registered_broker(
+        &self,
+        id: BrokerId,
+        epoch: i64,
+    ) -> Result<&Broker, UnknownBroker> {
         let broker = self.image.broker(id).filter(|broker| broker.epoch == epoch);
         broker.map(|broker| &**broker).ok_or(UnknownBroker { id, epoch })
     }
 
     /// A record about a broker, and one for each partition that holds a replica of it and changes for that
     /// reason.
-    pub(super) fn with_partitions_of(
+    pub(super) fn with_partition_changes(
         &self,
         id: BrokerId,
         record: Record,
-        change: impl Fn(Change<'_>) -> Change<'_>,
+        change: impl Fn(PartitionChangeBuilder<'_>) -> PartitionChangeBuilder<'_>,
     ) -> Vec<Record> {
-        self.with_partitions_by_topic(id, record, |_, _, it| change(it))
+        self.with_partition_changes_by_topic(id, record, |_, _, it| change(it))
     }
 
-    fn with_partitions_by_topic(
+    fn with_partition_changes_by_topic(
         &self,
         id: BrokerId,
         record: Record,
-        change: impl for<'c> Fn(&Topic, &Partition, Change<'c>) -> Change<'c>,
+        change: impl for<'c> Fn(
+            &Topic,
+            &Partition,
+            PartitionChangeBuilder<'c>,
+        ) -> PartitionChangeBuilder<'c>,
     ) -> Vec<Record> {
         let mut image = self.image.clone();
         image.apply(&record);
-        let after = Controller { image: &image, settings: self.settings };
+        let controller = Controller { image: &image, settings: self.settings };
         let mut records = vec![record];
         records.extend(
-            after.each_partition_by_topic(|partition| partition.replicas.contains(&id), change),
+            controller
+                .change_partitions_by_topic(|partition| partition.replicas.contains(&id), change),
         );
         records
     }
 
     /// One record for each partition that is `concerned` and that `change` changes.
-    pub(super) fn each_partition(
+    pub(super) fn change_partitions(
         &self,
-        concerned: impl Fn(&Partition) -> bool,
-        change: impl Fn(Change<'_>) -> Change<'_>,
+        is_affected: impl Fn(&Partition) -> bool,
+        change: impl Fn(PartitionChangeBuilder<'_>) -> PartitionChangeBuilder<'_>,
     ) -> Vec<Record> {
-        self.each_partition_by_topic(concerned, |_, _, it| change(it))
+        self.change_partitions_by_topic(is_affected, |_, _, it| change(it))
     }
 
-    fn each_partition_by_topic(
+    fn change_partitions_by_topic(
         &self,
-        concerned: impl Fn(&Partition) -> bool,
-        change: impl for<'c> Fn(&Topic, &Partition, Change<'c>) -> Change<'c>,
+        is_affected: impl Fn(&Partition) -> bool,
+        change: impl for<'c> Fn(
+            &Topic,
+            &Partition,
+            PartitionChangeBuilder<'c>,
+        ) -> PartitionChangeBuilder<'c>,
     ) -> Vec<Record> {
         let mut records = Vec::new();
         for topic in self.image.topics() {
-            if !topic.partitions.iter().any(&concerned) {
+            if !topic.partitions.iter().any(&is_affected) {
                 continue;
             }
             let min_isr = self.min_isr(topic);
             let partitions = (0..).zip(&topic.partitions);
-            records.extend(partitions.filter(|(_, it)| concerned(it)).filter_map(|(index, it)| {
-                let partition = change(topic, it, Change::of(self.image, it, min_isr)).decide()?;
-                Some(Record::Partition { topic_id: topic.id, index, partition })
-            }));
+            records.extend(partitions.filter(|(_, it)| is_affected(it)).filter_map(
+                |(index, it)| {
+                    let partition =
+                        change(topic, it, PartitionChangeBuilder::new(self.image, it, min_isr))
+                            .build()?;
+                    Some(Record::Partition { topic_id: topic.id, index, partition })
+                },
+            ));
         }
         records
     }
@@ -374,19 +398,19 @@ impl Controller<'_> {
     /// Whether a partition's records are committed only once they are flushed.
     pub(super) fn is_fsync(&self, topic: &Topic, partition: &Partition) -> bool {
         let overrides = self.image.config(&Resource::Topic(topic.name.clone()));
-        topic.durability(&self.settings.topic_as_known(&overrides), partition) == Durability::Fsync
+        topic.durability(&self.settings.topic_lenient(&overrides), partition) == Durability::Fsync
     }
 
     /// `min.insync.replicas` of a topic.
     pub(super) fn min_isr(&self, topic: &Topic) -> usize {
         let overrides = self.image.config(&Resource::Topic(topic.name.clone()));
-        let least = self.settings.min_insync_replicas(&overrides);
-        usize::try_from(least).expect("the setting is at least 1")
+        let min_isr = self.settings.min_insync_replicas(&overrides);
+        usize::try_from(min_isr).expect("the setting is at least 1")
     }
 }
 
 /// The record of what a broker may do now.
-pub(super) fn changed(id: BrokerId, broker: &Broker) -> Record {
+pub(super) fn change_broker_record(id: BrokerId, broker: &Broker) -> Record {
     let Broker { epoch, fenced, in_controlled_shutdown, cordoned, .. } = *broker;
     Record::ChangeBroker { id, epoch, fenced, in_controlled_shutdown, cordoned }
 }
@@ -399,8 +423,8 @@ mod tests {
     use crate::metadata::{Controller, Image, Record, Resource};
 
     #[test]
-    fn a_new_process_is_fenced_and_a_repeated_request_changes_nothing() {
-        let mut cluster = Cluster::of(1);
+    fn new_process_is_fenced_and_a_retried_registration_is_idempotent() {
+        let mut cluster = Cluster::with_brokers(1);
         cluster.create("t", 2, 1);
         let state = |cluster: &Cluster| {
             let partition = cluster.image.partition("t", 1).unwrap();
@@ -410,174 +434,181 @@ mod tests {
         assert_eq!(state(&cluster), (Some(1), 0));
         assert_eq!(cluster.run(|c| c.register_broker(registration(1, 2))), Ok(2));
         assert_eq!(state(&cluster), (None, 1));
-        cluster.beat(1);
+        cluster.heartbeat(1);
         assert_eq!(state(&cluster), (Some(1), 2));
-        let moved = Registration { rack: Some("r".into()), ..registration(1, 2) };
-        assert_eq!(cluster.run(|c| c.register_broker(moved)), Ok(2));
+        let with_rack = Registration { rack: Some("r".into()), ..registration(1, 2) };
+        assert_eq!(cluster.run(|c| c.register_broker(with_rack)), Ok(2));
         assert_eq!(state(&cluster), (Some(1), 2));
     }
 
     #[test]
-    fn two_processes_with_one_id_are_told_apart() {
-        let mut cluster = Cluster::of(1);
-        let elsewhere = wire::Uuid([99; 16]);
+    fn duplicate_id_and_missing_listeners_are_rejected() {
+        let mut cluster = Cluster::with_brokers(1);
+        let other_directory = wire::Uuid([99; 16]);
         let alive = Registration { predecessor_is_alive: true, ..registration(1, 2) };
-        let second = Registration { directory: elsewhere, ..alive.clone() };
+        let second = Registration { directory: other_directory, ..alive.clone() };
         assert_eq!(
             cluster.run(|c| c.register_broker(second)),
             Err(RegisterBrokerError::Duplicate { id: BrokerId(1) })
         );
         assert_eq!(cluster.run(|c| c.register_broker(alive)), Ok(2), "the directory was free");
-        let deaf = Registration { listeners: Vec::new(), ..registration(2, 2) };
+        let without_listeners = Registration { listeners: Vec::new(), ..registration(2, 2) };
         assert_eq!(
-            cluster.run(|c| c.register_broker(deaf)),
+            cluster.run(|c| c.register_broker(without_listeners)),
             Err(RegisterBrokerError::NoListeners { id: BrokerId(2) })
         );
     }
 
     /// What becomes of the partition when broker `id` registers, with the proof or without.
-    fn check_return(before: &str, id: i32, proof: Proof, expected: &str) {
-        let mut cluster = Cluster::of(3).with("min.insync.replicas", "2").without_recovery();
-        cluster.place(before);
-        let known = cluster.image.broker(BrokerId(id)).unwrap().epoch;
-        let mut asked = registration(id, 7);
-        match proof {
-            Proof::Whole => asked.previous_epoch = known,
-            Proof::None => asked.previous_epoch = -1,
-            Proof::NewDisk => asked.directory = wire::Uuid([99; 16]),
+    fn check_reregistration(before: &str, id: i32, condition: LogCondition, expected: &str) {
+        let mut cluster =
+            Cluster::with_brokers(3).with_setting("min.insync.replicas", "2").without_recovery();
+        cluster.set_partition(before);
+        let previous_epoch = cluster.image.broker(BrokerId(id)).unwrap().epoch;
+        let mut request = registration(id, 7);
+        match condition {
+            LogCondition::Complete => request.previous_epoch = previous_epoch,
+            LogCondition::Unverified => request.previous_epoch = -1,
+            LogCondition::NewDisk => request.directory = wire::Uuid([99; 16]),
         }
-        cluster.run(|c| c.register_broker(asked)).unwrap();
-        assert_eq!(cluster.shape(), expected, "{before} and {id} returns: {proof:?}");
+        cluster.run(|c| c.register_broker(request)).unwrap();
+        assert_eq!(cluster.partition_state(), expected, "{before} and {id} returns: {condition:?}");
     }
 
     #[derive(Clone, Copy, Debug)]
-    enum Proof {
-        Whole,
-        None,
+    enum LogCondition {
+        Complete,
+        Unverified,
         NewDisk,
     }
 
     #[test]
-    fn a_log_that_may_have_lost_something_has_no_standing_if_others_have_it() {
-        for proof in [Proof::Whole, Proof::None, Proof::NewDisk] {
-            check_return("1/1,2,3/1,2,3", 3, proof, "1/1,2,3/1,2");
-            check_return("1/1,2,3/1,2,3", 1, proof, "2/1,2,3/2,3");
+    fn unverified_log_leaves_isr_and_elr_if_another_replica_is_complete() {
+        for condition in [LogCondition::Complete, LogCondition::Unverified, LogCondition::NewDisk] {
+            check_reregistration("1/1,2,3/1,2,3", 3, condition, "1/1,2,3/1,2");
+            check_reregistration("1/1,2,3/1,2,3", 1, condition, "2/1,2,3/2,3");
         }
         // Without it, too few are left.
-        check_return("1/1,2,3/1,2", 2, Proof::Whole, "1/1,2,3/1/2");
-        check_return("1/1,2,3/1,2", 2, Proof::None, "1/1,2,3/1");
-        check_return("1/1,2,3/1,2", 2, Proof::NewDisk, "1/1,2,3/1");
-        check_return("-/1,2,3/1/2", 2, Proof::Whole, "-/1,2,3/1/2");
-        check_return("-/1,2,3/1/2", 2, Proof::None, "-/1,2,3/1");
-        check_return("-/1,2,3/1/2", 1, Proof::Whole, "-/1,2,3/1/2");
-        check_return("-/1,2,3/1/2", 1, Proof::None, "-/1,2,3/2");
+        check_reregistration("1/1,2,3/1,2", 2, LogCondition::Complete, "1/1,2,3/1/2");
+        check_reregistration("1/1,2,3/1,2", 2, LogCondition::Unverified, "1/1,2,3/1");
+        check_reregistration("1/1,2,3/1,2", 2, LogCondition::NewDisk, "1/1,2,3/1");
+        check_reregistration("-/1,2,3/1/2", 2, LogCondition::Complete, "-/1,2,3/1/2");
+        check_reregistration("-/1,2,3/1/2", 2, LogCondition::Unverified, "-/1,2,3/1");
+        check_reregistration("-/1,2,3/1/2", 1, LogCondition::Complete, "-/1,2,3/1/2");
+        check_reregistration("-/1,2,3/1/2", 1, LogCondition::Unverified, "-/1,2,3/2");
     }
 
     #[test]
-    fn the_last_that_has_the_records_keeps_its_standing_unless_its_disk_is_new() {
-        check_return("-/1,2,3/1", 1, Proof::Whole, "-/1,2,3/1");
-        check_return("-/1,2,3/1", 1, Proof::None, "-/1,2,3/1");
-        check_return("-/1,2,3/1", 1, Proof::NewDisk, "-/2,3,1/");
-        check_return("-/1/1", 1, Proof::None, "-/1/1");
-        check_return("-/1/1", 1, Proof::NewDisk, "-/1/1");
+    fn last_isr_member_stays_unless_its_disk_is_new() {
+        check_reregistration("-/1,2,3/1", 1, LogCondition::Complete, "-/1,2,3/1");
+        check_reregistration("-/1,2,3/1", 1, LogCondition::Unverified, "-/1,2,3/1");
+        check_reregistration("-/1,2,3/1", 1, LogCondition::NewDisk, "-/2,3,1/");
+        check_reregistration("-/1/1", 1, LogCondition::Unverified, "-/1/1");
+        check_reregistration("-/1/1", 1, LogCondition::NewDisk, "-/1/1");
     }
 
     /// Registers a broker again; says how many partitions it then leads though it may lack records.
-    fn unproven(cluster: &mut Cluster, asked: &Registration) -> u64 {
+    fn register_and_count_unclean(cluster: &mut Cluster, request: &Registration) -> u64 {
         let controller = Controller { image: &cluster.image, settings: &cluster.settings };
-        let unproven = controller.unproven(asked);
-        cluster.run(|c| c.register_broker(asked.clone())).unwrap();
+        let count = controller.count_unclean_leaderships(request);
+        cluster.run(|c| c.register_broker(request.clone())).unwrap();
         let controller = Controller { image: &cluster.image, settings: &cluster.settings };
-        assert_eq!(controller.unproven(asked), 0, "it is counted once");
-        unproven
+        assert_eq!(controller.count_unclean_leaderships(request), 0, "it is counted once");
+        count
     }
 
     #[test]
-    fn who_leads_after_all_machines_have_lost_power_may_lack_records() {
-        for (durability, is_whole, expected) in
+    fn leader_after_a_total_power_loss_counts_as_unclean() {
+        for (durability, logs_complete, expected) in
             [("auto", false, 1), ("auto", true, 0), ("fsync", false, 0)]
         {
-            let mut cluster =
-                Cluster::of(3).with("klamm.durability", durability).without_recovery();
-            cluster.place("1/1,2,3/1,2,3");
+            let mut cluster = Cluster::with_brokers(3)
+                .with_setting("klamm.durability", durability)
+                .without_recovery();
+            cluster.set_partition("1/1,2,3/1,2,3");
             let counts = [1, 2, 3].map(|id| {
-                let previous_epoch = if is_whole { i64::from(id) } else { -1 };
-                unproven(&mut cluster, &Registration { previous_epoch, ..registration(id, 2) })
+                let previous_epoch = if logs_complete { i64::from(id) } else { -1 };
+                register_and_count_unclean(
+                    &mut cluster,
+                    &Registration { previous_epoch, ..registration(id, 2) },
+                )
             });
-            assert_eq!(counts, [0, 0, expected], "{durability}, whole: {is_whole}");
+            assert_eq!(counts, [0, 0, expected], "{durability}, whole: {logs_complete}");
         }
     }
 
     #[test]
-    fn the_only_replica_may_lack_records_if_its_disk_is_new() {
-        let same = registration(1, 2);
-        let new = Registration { directory: wire::Uuid([99; 16]), ..same.clone() };
-        for (back, expected) in [(same, 0), (new, 1)] {
-            let mut cluster = Cluster::of(1).without_recovery();
-            cluster.place("1/1/1");
-            assert_eq!(unproven(&mut cluster, &back), expected);
+    fn sole_replica_with_a_new_disk_counts_as_unclean() {
+        let same_disk = registration(1, 2);
+        let new_disk = Registration { directory: wire::Uuid([99; 16]), ..same_disk.clone() };
+        for (request, expected) in [(same_disk, 0), (new_disk, 1)] {
+            let mut cluster = Cluster::with_brokers(1).without_recovery();
+            cluster.set_partition("1/1/1");
+            assert_eq!(register_and_count_unclean(&mut cluster, &request), expected);
         }
     }
 
     #[test]
-    fn a_broker_that_was_forgotten_gets_an_epoch_that_nobody_had() {
-        let mut cluster = Cluster::of(3);
-        cluster.place("3/3,1,2/3,1,2");
+    fn unregistered_broker_gets_an_unused_epoch() {
+        let mut cluster = Cluster::with_brokers(3);
+        cluster.set_partition("3/3,1,2/3,1,2");
         let id = BrokerId(3);
         assert!(cluster.run(|c| c.unregister_broker(id, 9)).is_err());
-        let runs = Err(UnregisterBrokerError::Running { id });
-        assert_eq!(cluster.run(|c| c.unregister_broker(id, 3)), runs);
+        let running_error = Err(UnregisterBrokerError::Running { id });
+        assert_eq!(cluster.run(|c| c.unregister_broker(id, 3)), running_error);
         cluster.run(|c| c.fence_broker(id, 3, true)).unwrap();
         cluster.run(|c| c.unregister_broker(id, 3)).unwrap();
-        assert_eq!(cluster.shape(), "1/3,1,2/1,2");
+        assert_eq!(cluster.partition_state(), "1/3,1,2/1,2");
         cluster.image = Image::from_records(&cluster.image.to_records());
         cluster.log = cluster.image.to_records();
         assert_eq!(cluster.run(|c| c.register_broker(registration(3, 1))), Ok(4));
     }
 
     #[test]
-    fn a_broker_that_was_unregistered_is_known_by_its_disk() {
+    fn unregistered_broker_is_recognized_by_its_previous_epoch() {
         for (previous_epoch, expected) in [(1, "-/1,2,3/1"), (-1, "-/2,3,1/")] {
-            let mut cluster = Cluster::of(3);
+            let mut cluster = Cluster::with_brokers(3);
             let id = BrokerId(1);
             cluster.run(|c| c.fence_broker(id, 1, true)).unwrap();
-            cluster.place("-/1,2,3/1");
+            cluster.set_partition("-/1,2,3/1");
             cluster.run(|c| c.unregister_broker(id, 1)).unwrap();
-            assert_eq!(cluster.shape(), "-/1,2,3/1", "it may come back");
-            let back = Registration { previous_epoch, ..registration(1, 7) };
-            let epoch = cluster.run(|c| c.register_broker(back)).unwrap();
-            assert_eq!(cluster.shape(), expected);
+            assert_eq!(cluster.partition_state(), "-/1,2,3/1", "it may come back");
+            let request = Registration { previous_epoch, ..registration(1, 7) };
+            let epoch = cluster.run(|c| c.register_broker(request)).unwrap();
+            assert_eq!(cluster.partition_state(), expected);
             cluster.run(|c| c.fence_broker(id, epoch, false)).unwrap();
-            let leads = cluster.shape().starts_with('1');
-            assert_eq!(leads, previous_epoch == 1, "an empty log leads nobody");
+            let is_leader = cluster.partition_state().starts_with('1');
+            assert_eq!(is_leader, previous_epoch == 1, "an empty log leads nobody");
         }
     }
 
     #[test]
-    fn a_controller_only_gets_no_replicas_and_does_not_become_one_while_it_holds_some() {
-        let mut cluster = Cluster::of(2);
-        let only = |id, incarnation| Registration {
+    fn dedicated_controller_cannot_have_replicas() {
+        let mut cluster = Cluster::with_brokers(2);
+        let controller_only = |id, incarnation| Registration {
             is_controller_only: true,
             ..registration(id, incarnation)
         };
-        let epoch = cluster.run(|c| c.register_broker(only(3, 1))).unwrap();
-        cluster.beat(3);
+        let epoch = cluster.run(|c| c.register_broker(controller_only(3, 1))).unwrap();
+        cluster.heartbeat(3);
         assert!(!cluster.image.broker(BrokerId(3)).unwrap().fenced, "it may be missed by nobody");
         assert!(cluster.image.live_brokers().all(|(id, _)| id != BrokerId(3)));
         cluster.create("t", 4, 2);
         let topic = cluster.image.topic("t").unwrap();
-        assert!(topic.partitions.iter().all(|one| !one.replicas.contains(&BrokerId(3))));
-        let refused = cluster.run(|c| c.register_broker(only(1, 2)));
-        assert_eq!(refused, Err(RegisterBrokerError::HoldsReplicas { id: BrokerId(1) }));
+        assert!(
+            topic.partitions.iter().all(|partition| !partition.replicas.contains(&BrokerId(3)))
+        );
+        let result = cluster.run(|c| c.register_broker(controller_only(1, 2)));
+        assert_eq!(result, Err(RegisterBrokerError::HasReplicas { id: BrokerId(1) }));
         cluster.image = Image::from_records(&cluster.image.to_records());
-        let known = cluster.image.broker(BrokerId(3)).unwrap();
-        assert!(known.is_controller_only && known.epoch == epoch, "a snapshot keeps it");
+        let broker = cluster.image.broker(BrokerId(3)).unwrap();
+        assert!(broker.is_controller_only && broker.epoch == epoch, "a snapshot keeps it");
     }
 
     #[test]
-    fn a_setting_that_only_a_newer_version_takes_holds_up_no_decision() {
-        let mut cluster = Cluster::of(2);
-        cluster.place("1/1,2/1,2");
+    fn setting_from_a_newer_version_does_not_block_decisions() {
+        let mut cluster = Cluster::with_brokers(2);
+        cluster.set_partition("1/1,2/1,2");
         let newer = ("compression.type", "of a newer version");
         for (key, value) in [("min.insync.replicas", "2"), newer] {
             let resource = Resource::Topic("t".into());
@@ -587,18 +618,18 @@ mod tests {
         let controller = Controller { image: &cluster.image, settings: &cluster.settings };
         let fenced = controller.fence_broker(BrokerId(2), 2, true);
         fenced.records.iter().for_each(|record| cluster.image.apply(record));
-        assert_eq!(cluster.shape(), "1/1,2/1/2", "one alone commits nothing");
+        assert_eq!(cluster.partition_state(), "1/1,2/1/2", "one alone commits nothing");
     }
 
     #[test]
-    fn a_cordoned_broker_gets_no_new_replicas() {
-        let mut cluster = Cluster::of(2);
+    fn cordoned_broker_gets_no_new_replicas() {
+        let mut cluster = Cluster::with_brokers(2);
         cluster.run(|c| c.cordon_broker(BrokerId(1), 1, true)).unwrap();
         cluster.create("t", 4, 1);
         let topic = cluster.image.topic("t").unwrap();
         assert!(topic.partitions.iter().all(|it| it.replicas == [BrokerId(2)]));
-        let again = Registration { previous_epoch: 1, ..registration(1, 2) };
-        cluster.run(|c| c.register_broker(again)).unwrap();
+        let restarted = Registration { previous_epoch: 1, ..registration(1, 2) };
+        cluster.run(|c| c.register_broker(restarted)).unwrap();
         assert!(cluster.image.broker(BrokerId(1)).unwrap().cordoned, "a restart does not undo it");
     }
 }

@@ -29,17 +29,17 @@ pub struct Decision<R> {
 
 impl<R> Decision<R> {
     /// Nothing changes.
-    pub(super) fn nothing(reply: R) -> Self {
+    pub(super) fn reply_only(reply: R) -> Self {
         Self { records: Vec::new(), reply }
     }
 
     /// The same decision with another reply.
-    pub(super) fn map<T>(self, reply: impl FnOnce(R) -> T) -> Decision<T> {
-        Decision { records: self.records, reply: reply(self.reply) }
+    pub(super) fn map<T>(self, map_reply: impl FnOnce(R) -> T) -> Decision<T> {
+        Decision { records: self.records, reply: map_reply(self.reply) }
     }
 
     /// The same decision, or with `validate_only` the same reply and no change.
-    pub(super) fn unless(mut self, validate_only: bool) -> Self {
+    pub(super) fn unless_validate_only(mut self, validate_only: bool) -> Self {
         if validate_only {
             self.records.clear();
         }

@@ -32,17 +32,17 @@ pub const SHARE_VERSION: &str = "share.version";
 pub const SCHEMA_VERSION: &str = "klamm.schema.version";
 
 /// The records that every build reads.
-pub(super) const LEVEL_OF_THE_FIRST: i16 = 1;
+pub(super) const LEVEL_INITIAL: i16 = 1;
 /// [`Record::Drain`] and [`Record::Balance`].
-pub(super) const LEVEL_OF_UPKEEP: i16 = 2;
+pub(super) const LEVEL_MAINTENANCE: i16 = 2;
 /// [`Record::Tier`], [`Record::Remnant`] and [`Record::Life`].
-pub(super) const LEVEL_OF_TIERS: i16 = 3;
+pub(super) const LEVEL_TIERED_STORAGE: i16 = 3;
 /// [`Record::Security`].
-pub(super) const LEVEL_OF_SECURITY: i16 = 4;
+pub(super) const LEVEL_SECURITY: i16 = 4;
 /// [`Record::Partition`] with a last known ELR or truncations.
-pub(super) const LEVEL_OF_RECOVERY: i16 = 5;
+pub(super) const LEVEL_UNCLEAN_RECOVERY: i16 = 5;
 /// [`Record::Config`] of a client metrics subscription, or of the authors of a group's settings.
-pub(super) const LEVEL_OF_ADDED_RESOURCES: i16 = 5;
+pub(super) const LEVEL_ADDED_RESOURCES: i16 = 5;
 
 /// A feature that this build knows.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -55,7 +55,7 @@ pub struct Feature {
 
 /// All features that this build knows.
 pub const FEATURES: &[Feature] = &[
-    Feature { name: METADATA_VERSION, levels: LEVEL_OF_THE_FIRST..=LEVEL_OF_RECOVERY },
+    Feature { name: METADATA_VERSION, levels: LEVEL_INITIAL..=LEVEL_UNCLEAN_RECOVERY },
     Feature { name: SHARE_VERSION, levels: 0..=2 },
     Feature { name: TRANSACTION_VERSION, levels: 0..=2 },
     Feature { name: GROUP_VERSION, levels: 0..=1 },
@@ -76,7 +76,7 @@ pub struct SupportedFeature {
 
 impl SupportedFeature {
     /// What this build says when it registers.
-    pub fn of_this_build() -> Vec<Self> {
+    pub fn for_this_build() -> Vec<Self> {
         let features = FEATURES.iter();
         let supported = features.map(|Feature { name, levels }| Self {
             name: (*name).into(),
@@ -111,14 +111,14 @@ pub struct FeatureUpdate {
 
 /// Why no feature was changed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("cannot set {name} to level {level}: {why}")]
+#[error("cannot set {name} to level {level}: {reason}")]
 pub struct UpdateFeaturesError {
     /// The first feature in the way.
     pub name: String,
     /// The level that it was to have.
     pub level: i16,
     /// What is in the way.
-    pub why: FeatureProblem,
+    pub reason: FeatureProblem,
 }
 
 /// What is in the way of another level.
@@ -177,7 +177,7 @@ pub enum FeatureProblem {
         "{0}; hint: resolve that first, or \
          request an unsafe downgrade to discard the state"
     )]
-    Lost(String),
+    WouldLoseState(String),
     /// Something is there that the lower level does not have, and that nobody may drop: records that are nowhere else.
     #[error(
         "topic {0} has segments that exist only in remote storage; hint: delete the topic first"
@@ -185,7 +185,7 @@ pub enum FeatureProblem {
     Tiered(Arc<str>),
     /// Dropping ACLs could grant access, so even an unsafe downgrade is refused.
     #[error("the cluster has ACLs, SCRAM credentials or quotas; hint: delete them first")]
-    Secured,
+    HasSecurityState,
 }
 
 fn levels(supported: Option<&SupportedFeature>) -> String {
@@ -195,12 +195,12 @@ fn levels(supported: Option<&SupportedFeature>) -> String {
 /// Something needs a level that is not finalized yet.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "this operation requires level {needed} of {METADATA_VERSION}, but the finalized level is \
+    "this operation requires level {required} of {METADATA_VERSION}, but the finalized level is \
      {finalized}; hint: upgrade all brokers, then run `klamm cluster finalize`"
 )]
 pub struct LevelTooLow {
     /// The level that it needs.
-    pub needed: i16,
+    pub required: i16,
     /// The level that is finalized.
     pub finalized: i16,
 }
@@ -213,14 +213,14 @@ impl Broker {
 }
 
 /// Whether a broker that supports this can go along with a level.
-pub(super) fn covers(supported: &[SupportedFeature], name: &str, level: i16) -> bool {
+pub(super) fn supports_level(supported: &[SupportedFeature], name: &str, level: i16) -> bool {
     level == 0 || supported.iter().any(|it| *it.name == *name && (it.min..=it.max).contains(&level))
 }
 
 impl Image {
     /// The level of the metadata's records.
     pub fn metadata_version(&self) -> i16 {
-        self.feature(METADATA_VERSION).unwrap_or(LEVEL_OF_THE_FIRST)
+        self.feature(METADATA_VERSION).unwrap_or(LEVEL_INITIAL)
     }
 
     /// Whether transactions may start. Builds without them would misread their records.
@@ -232,39 +232,40 @@ impl Image {
     ///
     /// # Errors
     /// When its level has no records for that.
-    pub fn check_tiers(&self) -> Result<(), LevelTooLow> {
-        self.check_level(LEVEL_OF_TIERS)
+    pub fn check_tiered_storage(&self) -> Result<(), LevelTooLow> {
+        self.check_level(LEVEL_TIERED_STORAGE)
     }
 
     /// Whether partitions may have a last known ELR and truncations.
     pub(super) fn has_unclean_recovery(&self) -> bool {
-        self.check_level(LEVEL_OF_RECOVERY).is_ok()
+        self.check_level(LEVEL_UNCLEAN_RECOVERY).is_ok()
     }
 
-    fn check_level(&self, needed: i16) -> Result<(), LevelTooLow> {
+    fn check_level(&self, required: i16) -> Result<(), LevelTooLow> {
         let finalized = self.metadata_version();
-        if finalized >= needed { Ok(()) } else { Err(LevelTooLow { needed, finalized }) }
+        if finalized >= required { Ok(()) } else { Err(LevelTooLow { required, finalized }) }
     }
 }
 
 impl Controller<'_> {
     /// What a cluster begins with: its id, and the newest level of every feature.
-    pub(super) fn beginning(&self, cluster_id: &Arc<str>) -> Vec<Record> {
-        let is_named = self.image.cluster_id().is_some();
-        let name = (!is_named).then(|| Record::Cluster { cluster_id: cluster_id.clone() });
+    pub(super) fn bootstrap_records(&self, cluster_id: &Arc<str>) -> Vec<Record> {
+        let has_cluster_id = self.image.cluster_id().is_some();
+        let cluster_record =
+            (!has_cluster_id).then(|| Record::Cluster { cluster_id: cluster_id.clone() });
         // In an existing cluster, an optional feature stays off until it is finalized.
-        let due = FEATURES.iter().filter(|it| !is_named || !it.levels.contains(&0));
-        let missing = due.filter(|it| self.image.feature(it.name).is_none());
-        let levels = missing.map(|Feature { name, levels }| Record::Feature {
-            name: (*name).into(),
+        let to_enable = FEATURES.iter().filter(|it| !has_cluster_id || !it.levels.contains(&0));
+        let missing = to_enable.filter(|it| self.image.feature(it.name).is_none());
+        let levels = missing.map(|Feature { name: cluster_record, levels }| Record::Feature {
+            name: (*cluster_record).into(),
             level: *levels.end(),
         });
-        name.into_iter().chain(levels).collect()
+        cluster_record.into_iter().chain(levels).collect()
     }
 
     /// Refuses what needs a level that is not finalized.
-    pub(super) fn needs_level(&self, needed: i16) -> Result<(), LevelTooLow> {
-        self.image.check_level(needed)
+    pub(super) fn require_level(&self, required: i16) -> Result<(), LevelTooLow> {
+        self.image.check_level(required)
     }
 
     /// Finalizes other levels: all of them, or none.
@@ -274,21 +275,21 @@ impl Controller<'_> {
         validate_only: bool,
     ) -> Decision<Result<(), UpdateFeaturesError>> {
         let mut records = Vec::new();
-        for (at, FeatureUpdate { name, level, update }) in updates.iter().enumerate() {
-            let is_duplicate = updates[..at].iter().any(|other| other.name == *name);
-            let changed = match is_duplicate {
+        for (index, FeatureUpdate { name, level, update }) in updates.iter().enumerate() {
+            let is_duplicate = updates[..index].iter().any(|other| other.name == *name);
+            let result = match is_duplicate {
                 true => Err(FeatureProblem::Duplicate),
                 false => self.update_feature(name, *level, *update),
             };
-            match changed {
-                Ok(more) => records.extend(more),
-                Err(why) => {
+            match result {
+                Ok(feature_records) => records.extend(feature_records),
+                Err(reason) => {
                     let (name, level) = (name.clone(), *level);
-                    return Decision::nothing(Err(UpdateFeaturesError { name, level, why }));
+                    return Decision::reply_only(Err(UpdateFeaturesError { name, level, reason }));
                 }
             }
         }
-        Decision { records, reply: Ok(()) }.unless(validate_only)
+        Decision { records, reply: Ok(()) }.unless_validate_only(validate_only)
     }
 
     fn update_feature(
@@ -301,34 +302,38 @@ impl Controller<'_> {
         if !feature.levels.contains(&level) {
             return Err(FeatureProblem::Controller(feature.levels.clone()));
         }
-        let unable = self.image.brokers().find(|(_, it)| !covers(&it.features, name, level));
-        if let Some((id, broker)) = unable {
+        let unsupporting =
+            self.image.brokers().find(|(_, it)| !supports_level(&it.features, name, level));
+        if let Some((id, broker)) = unsupporting {
             let supported = broker.supported(name).cloned();
             return Err(FeatureProblem::Broker { id, supported });
         }
         if name != METADATA_VERSION {
             return self.update_optional_feature(name, level, update);
         }
-        if level < LEVEL_OF_SECURITY && self.image.security().records().next().is_some() {
-            return Err(FeatureProblem::Secured);
+        if level < LEVEL_SECURITY && self.image.security().records().next().is_some() {
+            return Err(FeatureProblem::HasSecurityState);
         }
-        let tiered = self.image.topics().find(|topic| !topic.tiers.is_empty());
-        if let Some(topic) = tiered.filter(|_| level < LEVEL_OF_TIERS) {
+        let tiered = self.image.topics().find(|topic| !topic.manifest_pointers.is_empty());
+        if let Some(topic) = tiered.filter(|_| level < LEVEL_TIERED_STORAGE) {
             return Err(FeatureProblem::Tiered(topic.name.clone()));
         }
-        let now = self.image.feature(name).unwrap_or(0);
+        let current = self.image.feature(name).unwrap_or(0);
         let change = Record::Feature { name: feature.name.into(), level };
         match update {
-            _ if level == now => Ok(Vec::new()),
-            UpdateType::Upgrade if level > now => Ok(vec![change]),
-            UpdateType::Upgrade => Err(FeatureProblem::Downgrade(now)),
-            _ if level > now => Err(FeatureProblem::Upgrade(now)),
-            UpdateType::SafeDowngrade => match self.lost_below(level).first() {
-                Some((what, _)) => Err(FeatureProblem::Lost(what.clone())),
+            _ if level == current => Ok(Vec::new()),
+            UpdateType::Upgrade if level > current => Ok(vec![change]),
+            UpdateType::Upgrade => Err(FeatureProblem::Downgrade(current)),
+            _ if level > current => Err(FeatureProblem::Upgrade(current)),
+            UpdateType::SafeDowngrade => match self.state_above_level(level).first() {
+                Some((description, _)) => Err(FeatureProblem::WouldLoseState(description.clone())),
                 None => Ok(vec![change]),
             },
             UpdateType::UnsafeDowngrade => {
-                let dropped = self.lost_below(level).into_iter().map(|(_, end)| end);
+                let dropped = self
+                    .state_above_level(level)
+                    .into_iter()
+                    .map(|(_, removal_record)| removal_record);
                 Ok(dropped.chain([change]).collect())
             }
         }
@@ -340,7 +345,7 @@ impl Controller<'_> {
         level: i16,
         update: UpdateType,
     ) -> Result<Vec<Record>, FeatureProblem> {
-        let now = self.image.feature(name).unwrap_or(0);
+        let current = self.image.feature(name).unwrap_or(0);
         let (topic, problem) = match name {
             TRANSACTION_VERSION => (super::TRANSACTION_STATE, FeatureProblem::Transactions),
             _ => (super::CONSUMER_OFFSETS, FeatureProblem::Groups),
@@ -348,14 +353,14 @@ impl Controller<'_> {
         // Older versions keep the registry's log as an ordinary topic, so nothing is lost.
         let was_used = name != SCHEMA_VERSION && self.image.topic(topic).is_some();
         match update {
-            _ if level == now => Ok(Vec::new()),
-            UpdateType::Upgrade if level < now => Err(FeatureProblem::Downgrade(now)),
-            UpdateType::SafeDowngrade | UpdateType::UnsafeDowngrade if level > now => {
-                Err(FeatureProblem::Upgrade(now))
+            _ if level == current => Ok(Vec::new()),
+            UpdateType::Upgrade if level < current => Err(FeatureProblem::Downgrade(current)),
+            UpdateType::SafeDowngrade | UpdateType::UnsafeDowngrade if level > current => {
+                Err(FeatureProblem::Upgrade(current))
             }
             UpdateType::SafeDowngrade
                 if name == SCHEMA_VERSION
-                    && now >= 2
+                    && current >= 2
                     && self.image.topic(super::SCHEMA_REGISTRY).is_some() =>
             {
                 Err(FeatureProblem::Schemas)
@@ -366,40 +371,44 @@ impl Controller<'_> {
     }
 
     /// What there is that a level of the metadata does not have, and what ends it.
-    fn lost_below(&self, level: i16) -> Vec<(String, Record)> {
-        let remnants = self.image.remnants().map(|topic_id| {
-            let what = format!("objects of the deleted topic {topic_id} are still in the bucket");
-            (what, Record::Remnant { topic_id, is_left: false })
+    fn state_above_level(&self, level: i16) -> Vec<(String, Record)> {
+        let pending_deletions = self.image.pending_remote_deletions().map(|topic_id| {
+            let description =
+                format!("objects of the deleted topic {topic_id} are still in the bucket");
+            (description, Record::PendingRemoteDeletion { topic_id, is_pending: false })
         });
         let drains = self.image.drains().map(|(id, _)| {
             (format!("broker {id} is being drained"), Record::Drain { id, drain: None })
         });
-        let balance = self.image.is_balance_asked().then(|| {
-            ("the brokers are being balanced".to_owned(), Record::Balance { is_asked: false })
+        let balance = self.image.is_balance_requested().then(|| {
+            ("the brokers are being balanced".to_owned(), Record::Balance { is_requested: false })
         });
-        let what = match self.image.life() {
+        let description = match self.image.incarnation() {
             Some(_) => Some("this cluster owns the bucket"),
-            None => self.image.is_copy().then_some("this cluster is a read-only copy"),
+            None => self.image.is_read_only_copy().then_some("this cluster is a read-only copy"),
         };
-        let life = what.map(|what| (what.to_owned(), Record::Life { life: None }));
-        let all = remnants.chain(drains).chain(balance).chain(life);
-        let mut lost: Vec<_> = all.filter(|(_, end)| end.level() > level).collect();
-        if level < LEVEL_OF_RECOVERY {
-            lost.extend(self.without_recovery_state());
+        let incarnation = description.map(|description| {
+            (description.to_owned(), Record::ClusterIncarnation { incarnation: None })
+        });
+        let state = pending_deletions.chain(drains).chain(balance).chain(incarnation);
+        let mut unsupported: Vec<_> =
+            state.filter(|(_, removal_record)| removal_record.level() > level).collect();
+        if level < LEVEL_UNCLEAN_RECOVERY {
+            unsupported.extend(self.without_recovery_state());
         }
-        for resource in self.image.configured().filter(|it| it.level() > level) {
-            let what = match resource {
+        for resource in self.image.configured_resources().filter(|it| it.level() > level) {
+            let description = match resource {
                 Resource::ClientMetrics(name) => {
                     format!("client metrics subscription {name} exists")
                 }
                 _ => format!("the dead letters of group {} use a user's rights", resource.name()),
             };
-            lost.extend(self.image.config(resource).keys().map(|key| {
+            unsupported.extend(self.image.config(resource).keys().map(|key| {
                 let (resource, key) = (resource.clone(), key.as_str().into());
-                (what.clone(), Record::Config { resource, key, value: None })
+                (description.clone(), Record::Config { resource, key, value: None })
             }));
         }
-        lost
+        unsupported
     }
 }
 

@@ -1,8 +1,8 @@
 //! Which levels are finalized, and who is refused because of them.
 
 use super::{
-    FEATURES, FeatureProblem, FeatureUpdate, LEVEL_OF_RECOVERY, LEVEL_OF_THE_FIRST,
-    LEVEL_OF_UPKEEP, METADATA_VERSION, SupportedFeature, UpdateFeaturesError, UpdateType,
+    FEATURES, FeatureProblem, FeatureUpdate, LEVEL_INITIAL, LEVEL_MAINTENANCE,
+    LEVEL_UNCLEAN_RECOVERY, METADATA_VERSION, SupportedFeature, UpdateFeaturesError, UpdateType,
 };
 use crate::ids::BrokerId;
 use crate::metadata::invariants_test::{Cluster, registration};
@@ -10,7 +10,7 @@ use crate::metadata::{
     Decision, Drain, DrainBrokerError, Image, RegisterBrokerError, Registration,
 };
 
-const ALL: [UpdateType; 3] =
+const UPDATE_TYPES: [UpdateType; 3] =
     [UpdateType::Upgrade, UpdateType::SafeDowngrade, UpdateType::UnsafeDowngrade];
 
 fn update(level: i16, update: UpdateType) -> FeatureUpdate {
@@ -20,7 +20,7 @@ fn update(level: i16, update: UpdateType) -> FeatureUpdate {
 impl Cluster {
     fn update(&mut self, level: i16, kind: UpdateType) -> Result<(), FeatureProblem> {
         let result = self.run(|c| c.update_features(&[update(level, kind)], false));
-        result.map_err(|error: UpdateFeaturesError| error.why)
+        result.map_err(|error: UpdateFeaturesError| error.reason)
     }
 
     fn at_level(mut self, level: i16) -> Self {
@@ -30,71 +30,76 @@ impl Cluster {
 }
 
 /// A broker whose build supports other levels.
-fn supporting(id: i32, min: i16, max: i16) -> Registration {
-    let mut features = SupportedFeature::of_this_build();
+fn registration_with_levels(id: i32, min: i16, max: i16) -> Registration {
+    let mut features = SupportedFeature::for_this_build();
     features[0] = SupportedFeature { name: METADATA_VERSION.into(), min, max };
     Registration { features, ..registration(id, 1) }
 }
 
 #[test]
-fn a_cluster_begins_with_its_id_and_the_newest_levels() {
-    let mut cluster = Cluster::of(0);
+fn cluster_bootstraps_with_its_id_and_the_highest_levels() {
+    let mut cluster = Cluster::with_brokers(0);
     let id = "one".into();
-    let old = supporting(1, 1, 1);
-    let refused = cluster.run(|c| c.register_in(&id, old));
-    assert!(matches!(refused, Err(RegisterBrokerError::Feature { .. })), "{refused:?}");
+    let old = registration_with_levels(1, 1, 1);
+    let rejected = cluster.run(|c| c.register_in(&id, old));
+    assert!(matches!(rejected, Err(RegisterBrokerError::Feature { .. })), "{rejected:?}");
     assert_eq!(cluster.image, Image::default(), "who is refused begins nothing");
     assert_eq!(cluster.run(|c| c.register_in(&id, registration(1, 1))), Ok(1));
     assert_eq!(cluster.image.cluster_id().map(AsRef::as_ref), Some("one"));
     let finalized: Vec<_> = cluster.image.features().collect();
-    let mut newest: Vec<_> = FEATURES.iter().map(|it| (it.name, *it.levels.end())).collect();
-    newest.sort_unstable();
-    assert_eq!(finalized, newest);
+    let mut highest: Vec<_> = FEATURES.iter().map(|it| (it.name, *it.levels.end())).collect();
+    highest.sort_unstable();
+    assert_eq!(finalized, highest);
     // Neither is given twice.
-    let other = "two".into();
-    assert_eq!(cluster.run(|c| c.register_in(&other, registration(2, 1))), Ok(2));
+    let other_id = "two".into();
+    assert_eq!(cluster.run(|c| c.register_in(&other_id, registration(2, 1))), Ok(2));
     assert_eq!(cluster.image.cluster_id().map(AsRef::as_ref), Some("one"));
-    let mut older = cluster;
-    older.update(LEVEL_OF_THE_FIRST, UpdateType::SafeDowngrade).unwrap();
-    older.run(|c| c.register_in(&id, registration(3, 1))).unwrap();
-    assert_eq!(older.image.metadata_version(), LEVEL_OF_THE_FIRST, "it was lowered on purpose");
+    let mut downgraded = cluster;
+    downgraded.update(LEVEL_INITIAL, UpdateType::SafeDowngrade).unwrap();
+    downgraded.run(|c| c.register_in(&id, registration(3, 1))).unwrap();
+    assert_eq!(downgraded.image.metadata_version(), LEVEL_INITIAL, "it was lowered on purpose");
 }
 
 #[test]
-fn a_broker_that_supports_less_joins_until_the_level_is_finalized() {
-    let mut cluster = Cluster::of(2).at_level(1);
-    assert!(cluster.run(|c| c.register_broker(supporting(3, 1, 1))).is_ok());
-    let refused = cluster.update(2, UpdateType::Upgrade).unwrap_err();
-    let FeatureProblem::Broker { id: BrokerId(3), .. } = refused else { panic!("{refused:?}") };
-    assert!(refused.to_string().contains("(it supports levels 1 to 1); hint: "), "{refused}");
+fn older_broker_can_register_until_the_level_is_finalized() {
+    let mut cluster = Cluster::with_brokers(2).at_level(1);
+    assert!(cluster.run(|c| c.register_broker(registration_with_levels(3, 1, 1))).is_ok());
+    let rejected = cluster.update(2, UpdateType::Upgrade).unwrap_err();
+    let FeatureProblem::Broker { id: BrokerId(3), .. } = rejected else { panic!("{rejected:?}") };
+    assert!(rejected.to_string().contains("(it supports levels 1 to 1); hint: "), "{rejected}");
     let epoch = cluster.image.broker(BrokerId(3)).unwrap().epoch;
     cluster.run(|c| c.unregister_broker(BrokerId(3), epoch)).unwrap();
     cluster.update(2, UpdateType::Upgrade).unwrap();
-    let refused = cluster.run(|c| c.register_broker(supporting(3, 1, 1))).unwrap_err();
-    let said = "broker 3 does not support the finalized level 2 of klamm.metadata.version; hint: ";
-    assert!(refused.to_string().starts_with(said), "{refused}");
-    let nothing = Registration { features: Vec::new(), ..registration(3, 1) };
-    assert!(cluster.run(|c| c.register_broker(nothing)).is_err(), "it does not know the feature");
+    let rejected =
+        cluster.run(|c| c.register_broker(registration_with_levels(3, 1, 1))).unwrap_err();
+    let expected =
+        "broker 3 does not support the finalized level 2 of klamm.metadata.version; hint: ";
+    assert!(rejected.to_string().starts_with(expected), "{rejected}");
+    let without_features = Registration { features: Vec::new(), ..registration(3, 1) };
+    assert!(
+        cluster.run(|c| c.register_broker(without_features)).is_err(),
+        "it does not know the feature"
+    );
     // One that has grown beyond it is refused as well.
-    assert!(cluster.run(|c| c.register_broker(supporting(3, 3, 4))).is_err());
-    assert!(cluster.run(|c| c.register_broker(supporting(3, 2, 4))).is_ok());
+    assert!(cluster.run(|c| c.register_broker(registration_with_levels(3, 3, 4))).is_err());
+    assert!(cluster.run(|c| c.register_broker(registration_with_levels(3, 2, 4))).is_ok());
 }
 
 #[test]
-fn levels_go_up_and_down_only_as_was_asked_for() {
-    for kind in ALL {
-        let mut cluster = Cluster::of(1);
-        let newest = LEVEL_OF_RECOVERY;
-        assert_eq!(cluster.update(newest, kind), Ok(()), "it has it already");
-        let supported = FeatureProblem::Controller(1..=newest);
-        for level in [i16::MIN, -1, 0, newest + 1, i16::MAX] {
+fn level_changes_only_in_the_requested_direction() {
+    for kind in UPDATE_TYPES {
+        let mut cluster = Cluster::with_brokers(1);
+        let highest = LEVEL_UNCLEAN_RECOVERY;
+        assert_eq!(cluster.update(highest, kind), Ok(()), "it has it already");
+        let supported = FeatureProblem::Controller(1..=highest);
+        for level in [i16::MIN, -1, 0, highest + 1, i16::MAX] {
             assert_eq!(cluster.update(level, kind), Err(supported.clone()), "{level} {kind:?}");
         }
         let down = cluster.update(1, kind);
-        let up = Cluster::of(1).at_level(1).update(2, kind);
+        let up = Cluster::with_brokers(1).at_level(1).update(2, kind);
         match kind {
             UpdateType::Upgrade => {
-                assert_eq!((down, up), (Err(FeatureProblem::Downgrade(newest)), Ok(())));
+                assert_eq!((down, up), (Err(FeatureProblem::Downgrade(highest)), Ok(())));
             }
             UpdateType::SafeDowngrade | UpdateType::UnsafeDowngrade => {
                 assert_eq!((down, up), (Ok(()), Err(FeatureProblem::Upgrade(1))));
@@ -104,17 +109,17 @@ fn levels_go_up_and_down_only_as_was_asked_for() {
 }
 
 #[test]
-fn all_features_change_or_none_and_a_dry_run_changes_nothing() {
-    let cluster = Cluster::of(1);
+fn feature_updates_are_atomic_and_a_dry_run_changes_nothing() {
+    let cluster = Cluster::with_brokers(1);
     let controller = super::Controller { image: &cluster.image, settings: &cluster.settings };
     let known = update(1, UpdateType::SafeDowngrade);
     let unknown = FeatureUpdate { name: "no.such.feature".to_owned(), ..known.clone() };
-    for (updates, why) in [
+    for (updates, reason) in [
         (vec![known.clone(), unknown], FeatureProblem::Unknown),
         (vec![known.clone(), known.clone()], FeatureProblem::Duplicate),
     ] {
         let Decision { records, reply } = controller.update_features(&updates, false);
-        assert_eq!((records.len(), reply.unwrap_err().why), (0, why));
+        assert_eq!((records.len(), reply.unwrap_err().reason), (0, reason));
     }
     let Decision { records, reply } =
         controller.update_features(std::slice::from_ref(&known), true);
@@ -123,37 +128,39 @@ fn all_features_change_or_none_and_a_dry_run_changes_nothing() {
 }
 
 #[test]
-fn what_needs_a_level_is_refused_below_it_and_ends_with_it() {
+fn operation_needs_its_level_and_an_unsafe_downgrade_discards_it() {
     let (id, drain) = (BrokerId(1), Some(Drain::All));
-    let mut cluster = Cluster::of(2).at_level(1);
-    let refused = cluster.run(|c| c.drain_broker(id, drain)).unwrap_err();
-    assert!(matches!(&refused, DrainBrokerError::LevelTooLow(it) if it.needed == LEVEL_OF_UPKEEP));
-    assert!(refused.to_string().contains("then run `klamm cluster finalize`"), "{refused}");
+    let mut cluster = Cluster::with_brokers(2).at_level(1);
+    let rejected = cluster.run(|c| c.drain_broker(id, drain)).unwrap_err();
+    assert!(
+        matches!(&rejected, DrainBrokerError::LevelTooLow(it) if it.required == LEVEL_MAINTENANCE)
+    );
+    assert!(rejected.to_string().contains("then run `klamm cluster finalize`"), "{rejected}");
     assert_eq!(cluster.run(|c| c.drain_broker(id, None)), Ok(()), "there is none to end");
-    let refused = cluster.run(|c| c.ask_for_balance(true)).unwrap_err();
-    assert_eq!(refused.needed, LEVEL_OF_UPKEEP);
-    assert_eq!(cluster.run(|c| c.ask_for_balance(false)), Ok(()), "there is none to end");
+    let rejected = cluster.run(|c| c.request_balance(true)).unwrap_err();
+    assert_eq!(rejected.required, LEVEL_MAINTENANCE);
+    assert_eq!(cluster.run(|c| c.request_balance(false)), Ok(()), "there is none to end");
     cluster.update(2, UpdateType::Upgrade).unwrap();
     cluster.run(|c| c.drain_broker(id, drain)).unwrap();
-    let lost = cluster.update(1, UpdateType::SafeDowngrade).unwrap_err();
-    assert!(lost.to_string().starts_with("broker 1 is being drained; hint: "), "{lost}");
+    let error = cluster.update(1, UpdateType::SafeDowngrade).unwrap_err();
+    assert!(error.to_string().starts_with("broker 1 is being drained; hint: "), "{error}");
     cluster.update(1, UpdateType::UnsafeDowngrade).unwrap();
     assert_eq!((cluster.image.metadata_version(), cluster.image.drain(id)), (1, None));
     cluster.update(2, UpdateType::Upgrade).unwrap();
-    cluster.run(|c| c.ask_for_balance(true)).unwrap();
-    let lost = cluster.update(1, UpdateType::SafeDowngrade).unwrap_err();
-    assert!(lost.to_string().starts_with("the brokers are being balanced; hint: "), "{lost}");
+    cluster.run(|c| c.request_balance(true)).unwrap();
+    let error = cluster.update(1, UpdateType::SafeDowngrade).unwrap_err();
+    assert!(error.to_string().starts_with("the brokers are being balanced; hint: "), "{error}");
     cluster.update(1, UpdateType::UnsafeDowngrade).unwrap();
-    assert!(!cluster.image.is_balance_asked());
+    assert!(!cluster.image.is_balance_requested());
 }
 
 #[test]
-fn transactions_stay_off_in_an_upgraded_cluster_until_they_are_finalized() {
+fn transactions_stay_off_in_an_upgraded_cluster_until_finalized() {
     let set = |cluster: &mut Cluster, level, update| {
         let update = FeatureUpdate { name: super::TRANSACTION_VERSION.to_owned(), level, update };
-        cluster.run(|c| c.update_features(&[update], false)).map_err(|error| error.why)
+        cluster.run(|c| c.update_features(&[update], false)).map_err(|error| error.reason)
     };
-    let mut cluster = Cluster::of(1);
+    let mut cluster = Cluster::with_brokers(1);
     set(&mut cluster, 0, UpdateType::SafeDowngrade).unwrap();
     let mut old = registration(2, 1);
     old.features.retain(|it| &*it.name != super::TRANSACTION_VERSION);
@@ -173,13 +180,13 @@ fn transactions_stay_off_in_an_upgraded_cluster_until_they_are_finalized() {
 }
 
 #[test]
-fn a_group_protocol_is_disabled_safely_only_before_any_group_exists() {
+fn group_protocol_can_be_disabled_safely_only_before_any_group_exists() {
     for name in [super::GROUP_VERSION, super::STREAMS_VERSION] {
         let disable = |cluster: &mut Cluster, update| {
             let update = FeatureUpdate { name: name.to_owned(), level: 0, update };
-            cluster.run(|c| c.update_features(&[update], true)).map_err(|error| error.why)
+            cluster.run(|c| c.update_features(&[update], true)).map_err(|error| error.reason)
         };
-        let mut cluster = Cluster::of(1);
+        let mut cluster = Cluster::with_brokers(1);
         assert_eq!(disable(&mut cluster, UpdateType::SafeDowngrade), Ok(()));
         cluster.create(crate::metadata::CONSUMER_OFFSETS, 1, 1);
         assert_eq!(disable(&mut cluster, UpdateType::SafeDowngrade), Err(FeatureProblem::Groups));

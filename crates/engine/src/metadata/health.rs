@@ -25,7 +25,7 @@ pub struct PartitionHealth {
 
 /// What decisions did to partitions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct PartitionChanges {
+pub struct PartitionChangeCounts {
     /// How often one got another leader.
     pub elections: u64,
     /// How often that one may have lacked committed records. What its records do not show is to be added
@@ -50,31 +50,32 @@ impl Controller<'_> {
                     continue;
                 }
                 health.leaders += 1;
-                let lacks = partition.replicas.iter().any(|id| partition.is_behind(*id));
-                health.under_replicated += usize::from(lacks);
+                let has_lagging_replica =
+                    partition.replicas.iter().any(|id| partition.is_lagging(*id));
+                health.under_replicated += usize::from(has_lagging_replica);
                 let in_sync = partition.isr.len();
-                let is_under = in_sync < partition.replicas.len()
-                    && in_sync < partition.enough(self.min_isr(topic));
-                health.under_min_isr += usize::from(is_under);
+                let is_under_min_isr = in_sync < partition.replicas.len()
+                    && in_sync < partition.effective_min_isr(self.min_isr(topic));
+                health.under_min_isr += usize::from(is_under_min_isr);
             }
         }
         health
     }
 }
 
-impl PartitionChanges {
+impl PartitionChangeCounts {
     /// Counts what records do that were decided on `image`.
     pub fn count(&mut self, records: &[Record], image: &Image) {
         for record in records {
             let Record::Partition { topic_id, index, partition: next } = record else { continue };
             let topic = image.topic_by_id(*topic_id);
             if let Some(before) = topic.and_then(|topic| topic.partition(*index)) {
-                self.count_one(before, next);
+                self.count_change(before, next);
             }
         }
     }
 
-    fn count_one(&mut self, before: &Partition, next: &Partition) {
+    fn count_change(&mut self, before: &Partition, next: &Partition) {
         let joined = |id: &BrokerId| !before.isr.contains(id);
         self.isr_expands += u64::from(next.isr.iter().any(joined));
         self.isr_shrinks += u64::from(before.isr.iter().any(|id| !next.isr.contains(id)));
@@ -94,44 +95,44 @@ impl PartitionChanges {
 mod tests {
     use super::*;
     use crate::metadata::Resource;
-    use crate::metadata::invariants_test::{Cluster, partition};
+    use crate::metadata::invariants_test::{Cluster, parse_partition};
 
     #[test]
-    fn partitions_are_counted_for_whom_they_concern() {
-        let mut cluster = Cluster::of(3).with("min.insync.replicas", "2");
-        cluster.place("1/1,2,3/1,2");
+    fn partition_health_is_counted_per_broker() {
+        let mut cluster = Cluster::with_brokers(3).with_setting("min.insync.replicas", "2");
+        cluster.set_partition("1/1,2,3/1,2");
         let health = |cluster: &Cluster, id| {
             let controller = Controller { image: &cluster.image, settings: &cluster.settings };
             controller.partition_health(BrokerId(id))
         };
-        let led = PartitionHealth {
+        let as_leader = PartitionHealth {
             leaders: 1,
             replicas: 1,
             under_replicated: 1,
             ..PartitionHealth::default()
         };
-        assert_eq!(health(&cluster, 1), led);
-        let held = PartitionHealth { replicas: 1, ..PartitionHealth::default() };
-        assert_eq!(health(&cluster, 2), held);
+        assert_eq!(health(&cluster, 1), as_leader);
+        let as_follower = PartitionHealth { replicas: 1, ..PartitionHealth::default() };
+        assert_eq!(health(&cluster, 2), as_follower);
         cluster.run(|c| c.fence_broker(BrokerId(2), 2, true)).unwrap();
-        assert_eq!(health(&cluster, 1), PartitionHealth { under_min_isr: 1, ..led });
+        assert_eq!(health(&cluster, 1), PartitionHealth { under_min_isr: 1, ..as_leader });
         cluster.run(|c| c.fence_broker(BrokerId(1), 1, true)).unwrap();
-        assert_eq!(health(&cluster, 3), PartitionHealth { offline: 1, ..held });
+        assert_eq!(health(&cluster, 3), PartitionHealth { offline: 1, ..as_follower });
     }
 
     #[test]
-    fn a_replica_that_is_yet_to_come_is_not_missed() {
-        let mut cluster = Cluster::of(2);
-        cluster.place("1/1,2/1//2");
+    fn adding_replica_does_not_count_as_under_replicated() {
+        let mut cluster = Cluster::with_brokers(2);
+        cluster.set_partition("1/1,2/1//2");
         let controller = Controller { image: &cluster.image, settings: &cluster.settings };
         let health = controller.partition_health(BrokerId(1));
         assert_eq!((health.under_replicated, health.reassigning), (0, 1));
     }
 
     #[test]
-    fn a_topic_counts_though_this_broker_cannot_read_all_its_settings() {
-        let mut cluster = Cluster::of(2);
-        cluster.place("1/1,2/1");
+    fn topic_with_an_invalid_setting_is_still_counted() {
+        let mut cluster = Cluster::with_brokers(2);
+        cluster.set_partition("1/1,2/1");
         for (key, value) in [("min.insync.replicas", "2"), ("retention.ms", "soon")] {
             let resource = Resource::Topic("t".into());
             let (key, value) = (key.into(), Some(value.into()));
@@ -142,19 +143,19 @@ mod tests {
     }
 
     #[test]
-    fn changes_of_partitions_are_counted() {
-        let counted = |before: &str, next: &str| {
-            let mut changes = PartitionChanges::default();
-            changes.count_one(&partition(before), &partition(next));
-            let PartitionChanges { elections, unclean_elections, isr_shrinks, isr_expands } =
+    fn elections_and_isr_changes_are_counted() {
+        let counts = |before: &str, next: &str| {
+            let mut changes = PartitionChangeCounts::default();
+            changes.count_change(&parse_partition(before), &parse_partition(next));
+            let PartitionChangeCounts { elections, unclean_elections, isr_shrinks, isr_expands } =
                 changes;
             [elections, unclean_elections, isr_shrinks, isr_expands]
         };
-        assert_eq!(counted("1/1,2/1,2", "2/1,2/2"), [1, 0, 1, 0]);
-        assert_eq!(counted("2/1,2/2", "2/1,2/1,2"), [0, 0, 0, 1]);
-        assert_eq!(counted("1/1,2/1", "-/1,2/1"), [0; 4], "nobody took over");
-        assert_eq!(counted("-/1,2/1", "2/1,2/2"), [1, 1, 1, 1]);
-        assert_eq!(counted("-/1,2/1/2", "2/1,2/2"), [1, 0, 1, 1], "it was eligible");
-        assert_eq!(counted("1/1,2/1//2/1", "2/1,2/1,2//2/1"), [1, 0, 0, 1], "a move");
+        assert_eq!(counts("1/1,2/1,2", "2/1,2/2"), [1, 0, 1, 0]);
+        assert_eq!(counts("2/1,2/2", "2/1,2/1,2"), [0, 0, 0, 1]);
+        assert_eq!(counts("1/1,2/1", "-/1,2/1"), [0; 4], "nobody took over");
+        assert_eq!(counts("-/1,2/1", "2/1,2/2"), [1, 1, 1, 1]);
+        assert_eq!(counts("-/1,2/1/2", "2/1,2/2"), [1, 0, 1, 1], "it was eligible");
+        assert_eq!(counts("1/1,2/1//2/1", "2/1,2/1,2//2/1"), [1, 0, 0, 1], "a move");
     }
 }

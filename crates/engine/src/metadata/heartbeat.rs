@@ -8,7 +8,7 @@
 
 use crate::ids::BrokerId;
 
-use super::brokers::{UnknownBroker, changed};
+use super::brokers::{UnknownBroker, change_broker_record};
 use super::controller::{Controller, Decision};
 use super::image::{Broker, Partition};
 use super::partitions::{is_active, is_live};
@@ -47,9 +47,9 @@ impl Controller<'_> {
         heartbeat: Heartbeat,
     ) -> Decision<Result<HeartbeatReply, UnknownBroker>> {
         let Heartbeat { id, epoch, want_fence, want_shut_down, is_caught_up } = heartbeat;
-        let broker = match self.registered(id, epoch) {
+        let broker = match self.registered_broker(id, epoch) {
             Ok(broker) => broker,
-            Err(unknown) => return Decision::nothing(Err(unknown)),
+            Err(error) => return Decision::reply_only(Err(error)),
         };
         let fenced = if broker.fenced {
             want_fence || want_shut_down || !is_caught_up
@@ -59,7 +59,8 @@ impl Controller<'_> {
         let stopping = broker.in_controlled_shutdown || (want_shut_down && !fenced);
         let next = Broker { fenced, in_controlled_shutdown: stopping, ..broker.clone() };
         let records = self.change_broker(id, broker, &next);
-        let should_shut_down = want_shut_down && records.is_empty() && !self.is_waited_for(id);
+        let should_shut_down =
+            want_shut_down && records.is_empty() && !self.must_delay_shutdown(id);
         Decision { records, reply: Ok(HeartbeatReply { is_fenced: fenced, should_shut_down }) }
     }
 
@@ -70,43 +71,43 @@ impl Controller<'_> {
         epoch: i64,
         fenced: bool,
     ) -> Decision<Result<(), UnknownBroker>> {
-        match self.registered(id, epoch) {
+        match self.registered_broker(id, epoch) {
             Ok(broker) => {
                 let next = Broker { fenced, ..broker.clone() };
                 Decision { records: self.change_broker(id, broker, &next), reply: Ok(()) }
             }
-            Err(unknown) => Decision::nothing(Err(unknown)),
+            Err(error) => Decision::reply_only(Err(error)),
         }
     }
 
     /// Whether others who are there are in sync with a broker, and so commit nothing without it; or copy what it leads, and
     /// could lead once they are in sync.
-    fn is_waited_for(&self, id: BrokerId) -> bool {
-        let waits = |Partition { leader, replicas, isr, .. }: &Partition| {
-            let is_there = |other: &BrokerId| *other != id && is_live(self.image, *other);
+    fn must_delay_shutdown(&self, id: BrokerId) -> bool {
+        let needs_broker = |Partition { leader, replicas, isr, .. }: &Partition| {
+            let is_other_live = |other: &BrokerId| *other != id && is_live(self.image, *other);
             let may_lead = |other: &BrokerId| *other != id && is_active(self.image, *other);
-            let is_in_sync_with_others = isr.contains(&id) && isr.iter().any(is_there);
+            let is_in_sync_with_others = isr.contains(&id) && isr.iter().any(is_other_live);
             is_in_sync_with_others || (*leader == Some(id) && replicas.iter().any(may_lead))
         };
-        self.image.topics().any(|topic| topic.partitions.iter().any(waits))
+        self.image.topics().any(|topic| topic.partitions.iter().any(needs_broker))
     }
 
-    fn change_broker(&self, id: BrokerId, before: &Broker, next: &Broker) -> Vec<Record> {
+    fn change_broker(&self, id: BrokerId, current: &Broker, next: &Broker) -> Vec<Record> {
         let is_stopping = next.in_controlled_shutdown && !next.fenced;
-        let is_news = before != next;
-        if !is_news && !is_stopping {
+        let has_changed = current != next;
+        if !has_changed && !is_stopping {
             return Vec::new();
         }
-        let records = self.with_partitions_of(id, changed(id, next), |change| {
+        let records = self.with_partition_changes(id, change_broker_record(id, next), |change| {
             if next.fenced {
-                change.leaves(id)
+                change.remove_from_isr(id)
             } else if is_stopping {
-                change.hands_over(id)
+                change.transfer_leadership(id)
             } else {
                 change
             }
         });
-        records.into_iter().skip(usize::from(!is_news)).collect()
+        records.into_iter().skip(usize::from(!has_changed)).collect()
     }
 }
 

@@ -4,10 +4,10 @@ use config::BrokerConfig;
 
 use super::controller::{Controller, Decision};
 use super::image::{Image, Partition};
-use super::partitions::{Change, begin};
+use super::maintenance::ReplicaPlacer;
+use super::partitions::{PartitionChangeBuilder, begin_reassignment};
 use super::record::Record;
 use super::topics::NewTopic;
-use super::upkeep::Placement;
 
 /// Where groups keep their offsets and members.
 pub const CONSUMER_OFFSETS: &str = "__consumer_offsets";
@@ -30,7 +30,7 @@ pub fn new_internal_topic(
     topic: &str,
     broker: &BrokerConfig,
     live_brokers: usize,
-    dice: [u64; 2],
+    random_bits: [u64; 2],
 ) -> NewTopic {
     let (partitions, replication_factor, segment_bytes) = match topic {
         CONSUMER_OFFSETS => (
@@ -70,58 +70,62 @@ pub fn new_internal_topic(
         replication_factor: replication_factor.min(live),
         assignments: Vec::new(),
         configs: configs.into_iter().map(|(key, value)| (key.to_owned(), Some(value))).collect(),
-        dice,
+        random_bits,
     }
 }
 
 /// Whether a partition of an internal topic has fewer replicas than the settings ask for, and there are brokers that
 /// have none of it.
-pub fn internal_topics_lack_replicas(image: &Image, broker: &BrokerConfig) -> bool {
+pub fn internal_topics_need_replicas(image: &Image, broker: &BrokerConfig) -> bool {
     let live = image.live_brokers().count();
     [CONSUMER_OFFSETS, TRANSACTION_STATE, SCHEMA_REGISTRY].into_iter().any(|name| {
-        let wanted = replicas_wanted(name, broker).min(live);
-        let lacks = |partition: &Partition| lacks_replicas(partition, wanted);
-        image.topic(name).is_some_and(|topic| topic.partitions.iter().any(lacks))
+        let target_count = target_replica_count(name, broker).min(live);
+        let is_short = |partition: &Partition| needs_replicas(partition, target_count);
+        image.topic(name).is_some_and(|topic| topic.partitions.iter().any(is_short))
     })
 }
 
-fn lacks_replicas(partition: &Partition, wanted: usize) -> bool {
-    partition.replicas.len() < wanted && partition.leader.is_some() && !partition.is_reassigning()
+fn needs_replicas(partition: &Partition, target_count: usize) -> bool {
+    partition.replicas.len() < target_count
+        && partition.leader.is_some()
+        && !partition.is_reassigning()
 }
 
-fn replicas_wanted(topic: &str, broker: &BrokerConfig) -> usize {
-    let wanted = match topic {
+fn target_replica_count(topic: &str, broker: &BrokerConfig) -> usize {
+    let target_count = match topic {
         CONSUMER_OFFSETS | SCHEMA_REGISTRY => broker.offsets_topic_replication_factor,
         _ => broker.transaction_topic_replication_factor,
     };
-    usize::try_from(wanted).expect("the setting is at least 1")
+    usize::try_from(target_count).expect("the setting is at least 1")
 }
 
 impl Controller<'_> {
     /// Gives internal topics the replicas that the settings ask for, as soon as there are brokers for them. The first client
     /// has such a topic made: perhaps before most brokers are there, or when there was one only.
-    pub fn complete_internal_topics(&self) -> Decision<()> {
+    pub fn expand_internal_topics(&self) -> Decision<()> {
         let mut records = Vec::new();
-        if !internal_topics_lack_replicas(self.image, &self.settings.broker) {
+        if !internal_topics_need_replicas(self.image, &self.settings.broker) {
             return Decision { records, reply: () };
         }
-        let mut placement = Placement::of(self);
+        let mut placer = ReplicaPlacer::new(self);
         for name in [CONSUMER_OFFSETS, TRANSACTION_STATE, SCHEMA_REGISTRY] {
             let Some(topic) = self.image.topic(name) else { continue };
-            let wanted = replicas_wanted(name, &self.settings.broker);
+            let target_count = target_replica_count(name, &self.settings.broker);
             let partitions = (0..).zip(&topic.partitions);
-            for (index, partition) in partitions.filter(|(_, it)| lacks_replicas(it, wanted)) {
+            for (index, partition) in partitions.filter(|(_, it)| needs_replicas(it, target_count))
+            {
                 let mut replicas = partition.replicas.clone();
-                while replicas.len() < wanted
-                    && let Some(taker) = placement.taker(self.image, &replicas, &replicas)
+                while replicas.len() < target_count
+                    && let Some(broker_id) = placer.choose_broker(self.image, &replicas, &replicas)
                 {
-                    replicas.push(taker);
+                    replicas.push(broker_id);
                 }
                 if replicas.len() == partition.replicas.len() {
                     continue;
                 }
-                let change = Change::of(self.image, partition, self.min_isr(topic));
-                let next = begin(partition, &replicas, change).decide();
+                let change =
+                    PartitionChangeBuilder::new(self.image, partition, self.min_isr(topic));
+                let next = begin_reassignment(partition, &replicas, change).build();
                 records.extend(next.map(|partition| Record::Partition {
                     topic_id: topic.id,
                     index,
@@ -139,34 +143,34 @@ mod tests {
     use crate::metadata::invariants_test::{Cluster, registration};
 
     /// How many replicas each partition is to have.
-    fn replicas(cluster: &Cluster) -> Vec<usize> {
+    fn replica_counts(cluster: &Cluster) -> Vec<usize> {
         let topic = cluster.image.topic(CONSUMER_OFFSETS).unwrap();
         topic.partitions.iter().map(|partition| partition.replicas.len()).collect()
     }
 
     fn join(cluster: &mut Cluster, id: i32) {
         cluster.run(|c| c.register_broker(registration(id, 1))).unwrap();
-        cluster.beat(id);
+        cluster.heartbeat(id);
     }
 
     #[test]
-    fn an_internal_topic_is_as_safe_as_asked_for_once_there_are_brokers() {
-        let mut cluster = Cluster::of(1);
+    fn internal_topic_reaches_its_replication_factor_as_brokers_join() {
+        let mut cluster = Cluster::with_brokers(1);
         cluster.create(CONSUMER_OFFSETS, 2, 1);
         cluster.create("orders", 1, 1);
-        cluster.run(|c| c.complete_internal_topics());
-        assert_eq!(replicas(&cluster), [1, 1], "there is nobody else");
+        cluster.run(|c| c.expand_internal_topics());
+        assert_eq!(replica_counts(&cluster), [1, 1], "there is nobody else");
         for (id, expected) in [(2, 2), (3, 2)] {
             join(&mut cluster, id);
-            cluster.run(|c| c.complete_internal_topics());
-            assert_eq!(replicas(&cluster), [expected; 2], "one move after the other");
+            cluster.run(|c| c.expand_internal_topics());
+            assert_eq!(replica_counts(&cluster), [expected; 2], "one move after the other");
         }
         cluster.catch_up();
-        cluster.run(|c| c.complete_internal_topics());
-        assert_eq!(replicas(&cluster), [3, 3]);
+        cluster.run(|c| c.expand_internal_topics());
+        assert_eq!(replica_counts(&cluster), [3, 3]);
         cluster.catch_up();
         join(&mut cluster, 4);
-        assert!(!internal_topics_lack_replicas(&cluster.image, &cluster.settings.broker));
+        assert!(!internal_topics_need_replicas(&cluster.image, &cluster.settings.broker));
         assert_eq!(cluster.image.partition("orders", 0).unwrap().replicas.len(), 1, "a person's");
     }
 }

@@ -3,17 +3,17 @@
 use config::{Properties, Settings};
 use proptest::prelude::*;
 
-use super::balance::Sizes;
-use super::brokers::changed;
+use super::balance::PartitionSizes;
+use super::brokers::change_broker_record;
 use super::partitions::is_live;
 use super::{
     AlterConfigs, AlterPartition, AlterPartitionError, Broker, CommitTier, ConfigChange,
-    ConfigOperation, Controller, Decision, Drain, Election, FeatureUpdate, Heartbeat, Image,
+    ConfigOperation, Controller, Decision, Drain, ElectionType, FeatureUpdate, Heartbeat, Image,
     IncrementalAlterConfigs, Lease, METADATA_VERSION, NewPartitions, NewTopic, Partition,
     Reassignment, Record, Registration, Resource, SupportedFeature, TopicRef, UpdateType,
 };
 use crate::ids::{BrokerId, LeaderEpoch};
-use crate::tier::{ObjectId, Tier};
+use crate::tier::{ManifestPointer, ObjectId};
 
 /// An image, and the records that made it.
 #[derive(Debug)]
@@ -25,18 +25,18 @@ pub(super) struct Cluster {
 
 impl Cluster {
     /// A cluster of brokers 1 to `brokers`, all live.
-    pub(super) fn of(brokers: i32) -> Self {
+    pub(super) fn with_brokers(brokers: i32) -> Self {
         let settings = Settings::resolve(Properties::new()).unwrap();
         let mut cluster = Self { image: Image::default(), settings, log: Vec::new() };
         for id in 1..=brokers {
             cluster.run(|c| c.register_in(&"test".into(), registration(id, 1))).unwrap();
-            cluster.beat(id);
+            cluster.heartbeat(id);
         }
         cluster
     }
 
     /// The broker has caught up.
-    pub(super) fn beat(&mut self, id: i32) {
+    pub(super) fn heartbeat(&mut self, id: i32) {
         let (want_fence, want_shut_down) = (false, false);
         let (id, epoch) = (BrokerId(id), self.epoch(id));
         let heartbeat = Heartbeat { id, epoch, want_fence, want_shut_down, is_caught_up: true };
@@ -47,19 +47,19 @@ impl Cluster {
         self.image.broker(BrokerId(id)).expect("it is registered").epoch
     }
 
-    fn known(&self, id: i32) -> Option<(BrokerId, i64)> {
+    fn id_and_epoch(&self, id: i32) -> Option<(BrokerId, i64)> {
         self.image.broker(BrokerId(id)).map(|broker| (BrokerId(id), broker.epoch))
     }
 
     /// The broker begins to stop, and has given nothing away yet.
-    pub(super) fn stop(&mut self, id: i32) {
+    pub(super) fn begin_shutdown(&mut self, id: i32) {
         self.set_broker(id, |broker| broker.in_controlled_shutdown = true);
     }
 
-    fn set_broker(&mut self, id: i32, set: impl FnOnce(&mut Broker)) {
+    fn set_broker(&mut self, id: i32, update: impl FnOnce(&mut Broker)) {
         let mut broker = Broker::clone(self.image.broker(BrokerId(id)).unwrap());
-        set(&mut broker);
-        self.apply(changed(BrokerId(id), &broker));
+        update(&mut broker);
+        self.apply(change_broker_record(BrokerId(id), &broker));
     }
 
     fn apply(&mut self, record: Record) {
@@ -71,8 +71,8 @@ impl Cluster {
     }
 
     /// The topic `t` has one partition like this. If nobody leads it, nobody who could is there.
-    pub(super) fn place(&mut self, shape: &str) {
-        let partition = partition(shape);
+    pub(super) fn set_partition(&mut self, state: &str) {
+        let partition = parse_partition(state);
         if partition.leader.is_none() {
             for id in partition.isr.iter().chain(&partition.elr) {
                 self.set_broker(id.0, |broker| broker.fenced = true);
@@ -84,14 +84,18 @@ impl Cluster {
     }
 
     /// The first partition of `t`.
-    pub(super) fn shape(&self) -> String {
-        shape(self.image.partition("t", 0).unwrap())
+    pub(super) fn partition_state(&self) -> String {
+        format_partition(self.image.partition("t", 0).unwrap())
     }
 
     /// The leader of the first partition of `t` says who is in sync.
-    pub(super) fn propose(&mut self, leader: i32, isr: &[i32]) -> Result<(), AlterPartitionError> {
+    pub(super) fn propose_isr(
+        &mut self,
+        leader: i32,
+        isr: &[i32],
+    ) -> Result<(), AlterPartitionError> {
         let topic = self.image.topic("t").unwrap();
-        let asked = AlterPartition {
+        let request = AlterPartition {
             topic_id: topic.id,
             index: 0,
             leader_epoch: topic.partitions[0].leader_epoch,
@@ -99,24 +103,24 @@ impl Cluster {
             isr: isr.iter().map(|id| (BrokerId(*id), self.epoch(*id))).collect(),
         };
         let epoch = self.epoch(leader);
-        let reply = self.run(|c| c.alter_partitions(BrokerId(leader), epoch, vec![asked]));
+        let reply = self.run(|c| c.alter_partitions(BrokerId(leader), epoch, vec![request]));
         reply.unwrap().remove(0).1.map(|_| ())
     }
 
     /// Everybody who is there copies and obeys, until all moves have ended that can.
     pub(super) fn catch_up(&mut self) {
-        for (leader, asked) in self.proposals() {
+        for (leader, request) in self.proposals() {
             let epoch = self.epoch(leader.0);
-            self.run(|c| c.alter_partitions(leader, epoch, vec![asked])).unwrap();
+            self.run(|c| c.alter_partitions(leader, epoch, vec![request])).unwrap();
         }
-        self.let_go();
+        self.apply_isr_removals();
     }
 
     /// Everybody who is there obeys.
-    pub(super) fn let_go(&mut self) {
+    pub(super) fn apply_isr_removals(&mut self) {
         let controller = Controller { image: &self.image, settings: &self.settings };
-        let departures = controller.departures();
-        self.run(|c| c.let_go(&departures));
+        let removals = controller.pending_isr_removals();
+        self.run(|c| c.remove_from_isr(&removals));
     }
 
     /// The leaders of all partitions say that every replica is in sync.
@@ -125,24 +129,24 @@ impl Cluster {
         for topic in self.image.topics() {
             for (index, partition) in (0..).zip(&topic.partitions) {
                 let Some(leader) = partition.leader else { continue };
-                let there = partition.replicas.iter().filter(|id| is_live(&self.image, **id));
-                let asked = AlterPartition {
+                let live = partition.replicas.iter().filter(|id| is_live(&self.image, **id));
+                let request = AlterPartition {
                     topic_id: topic.id,
                     index,
                     leader_epoch: partition.leader_epoch,
                     partition_epoch: partition.partition_epoch,
-                    isr: there.map(|id| (*id, self.epoch(id.0))).collect(),
+                    isr: live.map(|id| (*id, self.epoch(id.0))).collect(),
                 };
-                proposals.push((leader, asked));
+                proposals.push((leader, request));
             }
         }
         proposals
     }
 
     /// The same cluster with this setting in its file.
-    pub(super) fn with(mut self, key: &str, value: &str) -> Self {
-        let fixed = Properties::from([(key.to_owned(), value.to_owned())]);
-        self.settings = Settings::resolve(fixed).unwrap();
+    pub(super) fn with_setting(mut self, key: &str, value: &str) -> Self {
+        let properties = Properties::from([(key.to_owned(), value.to_owned())]);
+        self.settings = Settings::resolve(properties).unwrap();
         self
     }
 
@@ -158,8 +162,8 @@ impl Cluster {
         let Decision { records, reply } = decide(controller);
         let level = self.image.metadata_version();
         for record in records {
-            let begins = matches!(record, Record::Cluster { .. } | Record::Feature { .. });
-            assert!(begins || record.level() <= level, "level {level}: {record:?}");
+            let is_bootstrap = matches!(record, Record::Cluster { .. } | Record::Feature { .. });
+            assert!(is_bootstrap || record.level() <= level, "level {level}: {record:?}");
             self.apply(record);
         }
         self.check();
@@ -210,8 +214,8 @@ impl Cluster {
 }
 
 /// Reads `leader/replicas/isr/elr/adding/removing/last known elr`, of which the last four may be left out.
-pub(super) fn partition(shape: &str) -> Partition {
-    let mut parts = shape.split('/');
+pub(super) fn parse_partition(state: &str) -> Partition {
+    let mut parts = state.split('/');
     let leader = parts.next().unwrap().parse().ok().map(BrokerId);
     let mut ids = || {
         let ids = parts.next().unwrap_or_default().split(',').filter(|id| !id.is_empty());
@@ -232,7 +236,7 @@ pub(super) fn partition(shape: &str) -> Partition {
 }
 
 /// The reverse of [`partition`].
-pub(super) fn shape(partition: &Partition) -> String {
+pub(super) fn format_partition(partition: &Partition) -> String {
     let Partition { leader, replicas, isr, elr, adding, removing, .. } = partition;
     let ids =
         |ids: &Vec<BrokerId>| ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
@@ -251,7 +255,7 @@ pub(super) fn registration(id: i32, incarnation: u8) -> Registration {
         listeners: vec![format!("PLAINTEXT://host-{id}:9092").parse().unwrap()],
         directory: wire::Uuid([id.to_be_bytes()[3]; 16]),
         rack: None,
-        features: SupportedFeature::of_this_build(),
+        features: SupportedFeature::for_this_build(),
         previous_epoch: -1,
         predecessor_is_alive: false,
         is_controller_only: false,
@@ -259,8 +263,14 @@ pub(super) fn registration(id: i32, incarnation: u8) -> Registration {
 }
 
 pub(super) fn new_topic(name: &str, partitions: i32, replication_factor: i16) -> NewTopic {
-    let dice = [name.len() as u64, u64::from(name.bytes().map(u32::from).sum::<u32>())];
-    NewTopic { name: name.to_owned(), partitions, replication_factor, dice, ..NewTopic::default() }
+    let random_bits = [name.len() as u64, u64::from(name.bytes().map(u32::from).sum::<u32>())];
+    NewTopic {
+        name: name.to_owned(),
+        partitions,
+        replication_factor,
+        random_bits,
+        ..NewTopic::default()
+    }
 }
 
 /// What may happen to a cluster, in any order.
@@ -272,23 +282,23 @@ enum Event {
     Claim { name: String, owner: Option<String> },
     Replace { name: String, key: String, value: String },
     Patch { name: String, operation: ConfigOperation, key: String, value: Option<String> },
-    Restart { id: i32, incarnation: u8, is_whole: bool, has_new_disk: bool },
-    Beat { id: i32, want_fence: bool, want_shut_down: bool },
+    Restart { id: i32, incarnation: u8, logs_complete: bool, has_new_disk: bool },
+    Heartbeat { id: i32, want_fence: bool, want_shut_down: bool },
     Fence { id: i32, fenced: bool },
     Unregister { id: i32 },
     Propose { name: String, index: i32, isr: Vec<i32> },
-    Elect { election: Election },
+    Elect { election: ElectionType },
     Reassign { name: String, index: i32, replicas: Option<Vec<i32>> },
-    Settle,
-    Obey,
+    ReevaluatePartitions,
+    ApplyIsrRemovals,
     Drain { id: i32, drain: Option<Drain> },
-    CarryOn,
-    Balance { is_asked: bool },
-    Return { percentage: i32 },
-    Lease { id: i32, is_over: bool },
+    AdvanceDrains,
+    Balance { is_requested: bool },
+    RestorePreferredLeaders { percentage: i32 },
+    Lease { id: i32, is_expired: bool },
     Level { level: i16, update: UpdateType },
-    Tier { name: String, index: i32, copied: i64, expired: i64 },
-    Sweep,
+    CommitManifest { name: String, index: i32, uploaded: i64, expired: i64 },
+    CompleteRemoteDeletion,
     ProducerIds,
 }
 
@@ -324,17 +334,17 @@ fn event() -> impl Strategy<Value = Event> {
         1 => (name(), operation, key(), prop::option::of(value()))
             .prop_map(|(name, operation, key, value)| Event::Patch { name, operation, key, value }),
         1 => (brokers(), 1..4u8, any::<bool>(), any::<bool>()).prop_map(
-            |(id, incarnation, is_whole, has_new_disk)| Event::Restart {
+            |(id, incarnation, logs_complete, has_new_disk)| Event::Restart {
                 id,
                 incarnation,
-                is_whole,
+                logs_complete,
                 has_new_disk
             }
         ),
-        4 => (brokers(), 0..8).prop_map(|(id, wants)| Event::Beat {
+        4 => (brokers(), 0..8).prop_map(|(id, choice)| Event::Heartbeat {
             id,
-            want_fence: wants == 0,
-            want_shut_down: wants == 1
+            want_fence: choice == 0,
+            want_shut_down: choice == 1
         }),
         1 => brokers().prop_map(|id| Event::Unregister { id }),
         4 => (name(), 0..3i32, ids()).prop_map(|(name, index, isr)| Event::Propose {
@@ -342,26 +352,26 @@ fn event() -> impl Strategy<Value = Event> {
             index,
             isr
         }),
-        1 => prop::sample::select(vec![Election::Preferred, Election::Unclean])
+        1 => prop::sample::select(vec![ElectionType::Preferred, ElectionType::Unclean])
             .prop_map(|election| Event::Elect { election }),
         2 => (name(), 0..3i32, prop::option::of(ids())).prop_map(|(name, index, replicas)| {
             Event::Reassign { name, index, replicas }
         }),
-        1 => Just(Event::Settle),
-        2 => Just(Event::Obey),
+        1 => Just(Event::ReevaluatePartitions),
+        2 => Just(Event::ApplyIsrRemovals),
         2 => (brokers(), any::<bool>()).prop_map(|(id, fenced)| Event::Fence { id, fenced }),
         1 => (brokers(), prop::option::of(any::<bool>())).prop_map(|(id, all)| Event::Drain {
             id,
             drain: all.map(|all| if all { Drain::All } else { Drain::Leadership }),
         }),
-        2 => Just(Event::CarryOn),
-        2 => any::<bool>().prop_map(|is_asked| Event::Balance { is_asked }),
-        1 => (0..100i32).prop_map(|percentage| Event::Return { percentage }),
-        1 => (brokers(), any::<bool>()).prop_map(|(id, is_over)| Event::Lease { id, is_over }),
-        2 => (name(), 0..3i32, -1..3i64, -1..3i64).prop_map(|(name, index, copied, expired)| {
-            Event::Tier { name, index, copied, expired }
+        2 => Just(Event::AdvanceDrains),
+        2 => any::<bool>().prop_map(|is_requested| Event::Balance { is_requested }),
+        1 => (0..100i32).prop_map(|percentage| Event::RestorePreferredLeaders { percentage }),
+        1 => (brokers(), any::<bool>()).prop_map(|(id, is_expired)| Event::Lease { id, is_expired }),
+        2 => (name(), 0..3i32, -1..3i64, -1..3i64).prop_map(|(name, index, uploaded, expired)| {
+            Event::CommitManifest { name, index, uploaded, expired }
         }),
-        1 => Just(Event::Sweep),
+        1 => Just(Event::CompleteRemoteDeletion),
         1 => (0..6i16, 0..3usize).prop_map(|(level, update)| Event::Level {
             level,
             update: [UpdateType::Upgrade, UpdateType::SafeDowngrade, UpdateType::UnsafeDowngrade][update],
@@ -370,20 +380,20 @@ fn event() -> impl Strategy<Value = Event> {
     ]
 }
 
-fn happen(cluster: &mut Cluster, event: Event, dice: u64) {
+fn apply_event(cluster: &mut Cluster, event: Event, random_bits: u64) {
     match event {
         Event::Create { name, partitions, replicas, config } => {
             let configs = config.into_iter().map(|(key, value)| (key, Some(value))).collect();
-            let dice = [dice, dice];
-            let topic = NewTopic { configs, dice, ..new_topic(&name, partitions, replicas) };
+            let random_bits = [random_bits, random_bits];
+            let topic = NewTopic { configs, random_bits, ..new_topic(&name, partitions, replicas) };
             cluster.run(|controller| controller.create_topics(vec![topic], false));
         }
         Event::Delete { name } => {
             cluster.run(|controller| controller.delete_topics(vec![TopicRef::Name(name)]));
         }
         Event::Grow { name, count } => {
-            let asked = NewPartitions { topic: name, count, assignments: None };
-            cluster.run(|controller| controller.create_partitions(vec![asked], false));
+            let request = NewPartitions { topic: name, count, assignments: None };
+            cluster.run(|controller| controller.create_partitions(vec![request], false));
         }
         Event::Claim { name, owner } => {
             let topic = TopicRef::Name(name);
@@ -392,34 +402,35 @@ fn happen(cluster: &mut Cluster, event: Event, dice: u64) {
         }
         Event::Replace { name, key, value } => {
             let resource = Resource::Topic(name.into());
-            let asked = AlterConfigs { resource, configs: vec![(key, Some(value))] };
-            cluster.run(|controller| controller.alter_configs(vec![asked], false));
+            let request = AlterConfigs { resource, configs: vec![(key, Some(value))] };
+            cluster.run(|controller| controller.alter_configs(vec![request], false));
         }
         Event::Patch { name, operation, key, value } => {
             let resource = Resource::Topic(name.into());
             let changes = vec![ConfigChange { key, operation, value }];
-            let asked = IncrementalAlterConfigs { resource, changes };
-            cluster.run(|controller| controller.incremental_alter_configs(vec![asked], false));
+            let request = IncrementalAlterConfigs { resource, changes };
+            cluster.run(|controller| controller.incremental_alter_configs(vec![request], false));
         }
-        Event::Restart { id, incarnation, is_whole, has_new_disk } => {
-            let known = cluster.image.broker(BrokerId(id)).map_or(-1, |broker| broker.epoch);
-            let mut asked = registration(id, incarnation);
-            asked.previous_epoch = if is_whole { known } else { -1 };
-            asked.directory.0[0] = u8::from(has_new_disk);
-            cluster.run(|controller| controller.register_broker(asked)).unwrap();
+        Event::Restart { id, incarnation, logs_complete, has_new_disk } => {
+            let previous_epoch =
+                cluster.image.broker(BrokerId(id)).map_or(-1, |broker| broker.epoch);
+            let mut request = registration(id, incarnation);
+            request.previous_epoch = if logs_complete { previous_epoch } else { -1 };
+            request.directory.0[0] = u8::from(has_new_disk);
+            cluster.run(|controller| controller.register_broker(request)).unwrap();
         }
-        Event::Beat { id, want_fence, want_shut_down } => {
-            let Some((id, epoch)) = cluster.known(id) else { return };
+        Event::Heartbeat { id, want_fence, want_shut_down } => {
+            let Some((id, epoch)) = cluster.id_and_epoch(id) else { return };
             let is_caught_up = true;
             let heartbeat = Heartbeat { id, epoch, want_fence, want_shut_down, is_caught_up };
             cluster.run(|controller| controller.heartbeat(heartbeat)).unwrap();
         }
         Event::Fence { id, fenced } => {
-            let Some((id, epoch)) = cluster.known(id) else { return };
+            let Some((id, epoch)) = cluster.id_and_epoch(id) else { return };
             cluster.run(|controller| controller.fence_broker(id, epoch, fenced)).unwrap();
         }
         Event::Unregister { id } => {
-            let Some((id, epoch)) = cluster.known(id) else { return };
+            let Some((id, epoch)) = cluster.id_and_epoch(id) else { return };
             // It may be running.
             let _ = cluster.run(|controller| controller.unregister_broker(id, epoch));
         }
@@ -427,7 +438,7 @@ fn happen(cluster: &mut Cluster, event: Event, dice: u64) {
             let Some(partition) = cluster.image.partition(&name, index) else { return };
             let Some(leader) = partition.leader else { return };
             let epoch = |id: i32| cluster.image.broker(BrokerId(id)).map_or(-1, |it| it.epoch);
-            let asked = AlterPartition {
+            let request = AlterPartition {
                 topic_id: cluster.image.topic(&name).unwrap().id,
                 index,
                 leader_epoch: partition.leader_epoch,
@@ -435,33 +446,33 @@ fn happen(cluster: &mut Cluster, event: Event, dice: u64) {
                 isr: isr.iter().map(|id| (BrokerId(*id), epoch(*id))).collect(),
             };
             let epoch = epoch(leader.0);
-            cluster.run(|c| c.alter_partitions(leader, epoch, vec![asked])).unwrap();
+            cluster.run(|c| c.alter_partitions(leader, epoch, vec![request])).unwrap();
         }
         Event::Elect { election } => {
             cluster.run(|controller| controller.elect_leaders(election, None));
         }
         Event::Reassign { name, index, replicas } => {
-            let asked = Reassignment { topic: name, index, replicas };
-            cluster.run(|controller| controller.alter_reassignments(vec![asked], true));
+            let request = Reassignment { topic: name, index, replicas };
+            cluster.run(|controller| controller.alter_reassignments(vec![request], true));
         }
-        Event::Settle => cluster.run(|controller| controller.settle_partitions()),
-        Event::Obey => cluster.let_go(),
+        Event::ReevaluatePartitions => cluster.run(|controller| controller.reevaluate_partitions()),
+        Event::ApplyIsrRemovals => cluster.apply_isr_removals(),
         Event::Drain { id, drain } => {
             // There may be no such broker.
             let _ = cluster.run(|controller| controller.drain_broker(BrokerId(id), drain));
         }
-        Event::CarryOn => cluster.run(|controller| controller.carry_on_drains(2)),
-        Event::Balance { is_asked } => {
-            let _ = cluster.run(|controller| controller.ask_for_balance(is_asked));
-            cluster.run(|controller| controller.carry_on_balance(&Sizes::new(), 2));
+        Event::AdvanceDrains => cluster.run(|controller| controller.advance_drains(2)),
+        Event::Balance { is_requested } => {
+            let _ = cluster.run(|controller| controller.request_balance(is_requested));
+            cluster.run(|controller| controller.advance_balance(&PartitionSizes::new(), 2));
         }
-        Event::Return { percentage } => {
-            cluster.run(|controller| controller.return_leaders(percentage));
+        Event::RestorePreferredLeaders { percentage } => {
+            cluster.run(|controller| controller.restore_preferred_leaders(percentage));
         }
-        Event::Lease { id, is_over } => {
+        Event::Lease { id, is_expired } => {
             let lease = Lease { broker: BrokerId(id), holder: "a".into(), ttl_ms: 1000 };
             // It may be held, or refused.
-            let _ = cluster.run(|controller| controller.acquire_lease(lease, is_over, &[]));
+            let _ = cluster.run(|controller| controller.acquire_lease(lease, is_expired, &[]));
         }
         Event::Level { level, update } => {
             let name = METADATA_VERSION.to_owned();
@@ -469,30 +480,30 @@ fn happen(cluster: &mut Cluster, event: Event, dice: u64) {
             // It may be lower, or something would be lost.
             let _ = cluster.run(|controller| controller.update_features(&[update], false));
         }
-        Event::Tier { name, index, copied, expired } => {
+        Event::CommitManifest { name, index, uploaded, expired } => {
             let Some(topic) = cluster.image.topic(&name) else { return };
             let Some(partition) = topic.partition(index) else { return };
             let Some(leader) = partition.leader else { return };
-            let known = topic.tiers.get(&index);
+            let previous_epoch = topic.manifest_pointers.get(&index);
             let (generation, start, end) =
-                known.map_or((0, 0, 0), |it| (it.generation, it.start, it.end));
-            let tier = Tier {
+                previous_epoch.map_or((0, 0, 0), |it| (it.generation, it.start, it.end));
+            let pointer = ManifestPointer {
                 start: start + expired,
-                end: end + copied,
-                cleaned: start + expired,
+                end: end + uploaded,
+                cleaned_offset: start + expired,
                 generation: generation + 1,
                 epoch: partition.leader_epoch,
-                manifest: ObjectId(dice.into()),
+                manifest: ObjectId(random_bits.into()),
                 crc: 0,
             };
-            let asked = CommitTier { topic_id: topic.id, index, tier };
+            let request = CommitTier { topic_id: topic.id, index, pointer };
             let epoch = cluster.epoch(leader.0);
             // It may go back, or need another level.
-            let _ = cluster.run(|controller| controller.commit_tier(leader, epoch, asked));
+            let _ = cluster.run(|controller| controller.commit_tier(leader, epoch, request));
         }
-        Event::Sweep => {
-            let Some(topic_id) = cluster.image.remnants().next() else { return };
-            cluster.run(|controller| controller.forget_remnant(topic_id));
+        Event::CompleteRemoteDeletion => {
+            let Some(topic_id) = cluster.image.pending_remote_deletions().next() else { return };
+            cluster.run(|controller| controller.complete_remote_deletion(topic_id));
         }
         Event::ProducerIds => {
             let before = cluster.image.next_producer_id();
@@ -503,56 +514,70 @@ fn happen(cluster: &mut Cluster, event: Event, dice: u64) {
 }
 
 /// What holds between the states of a partition before and after one decision.
-fn check_transitions(before: &Image, after: &Image, names_holders: bool) {
-    let is_tiered = after.topics().any(|topic| !topic.tiers.is_empty());
+fn check_transitions(before: &Image, after: &Image, may_add_to_isr: bool) {
+    let is_tiered = after.topics().any(|topic| !topic.manifest_pointers.is_empty());
     assert!(!is_tiered || after.metadata_version() >= 3, "a lower level has no tiers");
-    for gone in before.topics().filter(|topic| after.topic_by_id(topic.id).is_none()) {
-        let is_remembered = after.remnants().any(|id| id == gone.id);
-        assert_eq!(is_remembered, !gone.tiers.is_empty(), "somebody has to clean up");
+    for deleted in before.topics().filter(|topic| after.topic_by_id(topic.id).is_none()) {
+        let has_pending_deletion = after.pending_remote_deletions().any(|id| id == deleted.id);
+        assert_eq!(
+            has_pending_deletion,
+            !deleted.manifest_pointers.is_empty(),
+            "somebody has to clean up"
+        );
     }
-    let lives = |id: &BrokerId| {
+    let stayed_live = |id: &BrokerId| {
         let epoch = |image: &Image| image.broker(*id).map(|broker| broker.epoch);
         is_live(after, *id) && epoch(before) == epoch(after)
     };
     for topic in after.topics() {
         let Some(old) = before.topic_by_id(topic.id) else { continue };
-        for (index, old) in &old.tiers {
-            let new = &topic.tiers[index];
+        for (index, old) in &old.manifest_pointers {
+            let new = &topic.manifest_pointers[index];
             assert!(old.start <= new.start && old.end <= new.end, "it stays: {old:?} {new:?}");
             assert_eq!(new.generation, old.generation + i32::from(old != new));
         }
         for (old, new) in old.partitions.iter().zip(&topic.partitions) {
-            let steps = i32::from(old != new);
-            assert_eq!(new.partition_epoch, old.partition_epoch + steps, "every change counts");
-            let moved = old.leader != new.leader
+            let epoch_increment = i32::from(old != new);
+            assert_eq!(
+                new.partition_epoch,
+                old.partition_epoch + epoch_increment,
+                "every change counts"
+            );
+            let needs_new_epoch = old.leader != new.leader
                 || old.replicas.iter().any(|id| !new.replicas.contains(id));
-            let epochs = new.leader_epoch.0 - old.leader_epoch.0;
-            assert!(epochs == 1 || (epochs == 0 && !moved), "{old:?} {new:?}");
-            if let Some(leader) = old.leader.filter(lives) {
-                let leaves = !new.isr.contains(&leader);
-                assert!(!leaves, "it may not know yet who leads: {old:?} {new:?}");
+            let leader_epoch_increment = new.leader_epoch.0 - old.leader_epoch.0;
+            assert!(
+                leader_epoch_increment == 1 || (leader_epoch_increment == 0 && !needs_new_epoch),
+                "{old:?} {new:?}"
+            );
+            if let Some(leader) = old.leader.filter(stayed_live) {
+                let left_isr = !new.isr.contains(&leader);
+                assert!(!left_isr, "it may not know yet who leads: {old:?} {new:?}");
             }
-            let had = |id: &BrokerId| old.isr.contains(id) || old.elr.contains(id);
-            let holders = || new.isr.iter().chain(&new.elr);
-            assert!(names_holders || holders().all(had), "nobody gets records by decree");
+            let was_complete = |id: &BrokerId| old.isr.contains(id) || old.elr.contains(id);
+            let complete_replicas = || new.isr.iter().chain(&new.elr);
+            assert!(
+                may_add_to_isr || complete_replicas().all(was_complete),
+                "nobody gets records by decree"
+            );
         }
     }
 }
 
 proptest! {
     #[test]
-    fn invariants_hold_and_the_image_is_its_records(
+    fn invariants_hold_and_replaying_the_records_rebuilds_the_image(
         events in prop::collection::vec((event(), any::<u64>()), 0..40),
     ) {
-        let mut cluster = Cluster::of(3);
-        for (event, dice) in events {
+        let mut cluster = Cluster::with_brokers(3);
+        for (event, random_bits) in events {
             let before = cluster.image.clone();
-            let names_holders = matches!(
+            let may_add_to_isr = matches!(
                 event,
-                Event::Propose { .. } | Event::Elect { election: Election::Unclean }
+                Event::Propose { .. } | Event::Elect { election: ElectionType::Unclean }
             );
-            happen(&mut cluster, event, dice);
-            check_transitions(&before, &cluster.image, names_holders);
+            apply_event(&mut cluster, event, random_bits);
+            check_transitions(&before, &cluster.image, may_add_to_isr);
             // Applying what the changes say to the old topics gives the new ones.
             let mut topics: std::collections::BTreeMap<_, _> =
                 before.topics().map(|topic| (topic.name.clone(), topic.clone())).collect();

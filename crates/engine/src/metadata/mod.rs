@@ -23,17 +23,17 @@ mod features;
 mod health;
 mod heartbeat;
 mod image;
+mod incarnation;
 mod internal;
 #[cfg(test)]
 mod invariants_test;
-mod lives;
+mod maintenance;
 mod names;
 mod partitions;
 pub mod placement;
 mod record;
 mod security;
 mod topics;
-mod upkeep;
 
 pub use brokers::{
     ProducerIdBlock, RegisterBrokerError, Registration, UnknownBroker, UnregisterBrokerError,
@@ -49,28 +49,31 @@ pub use features::{
     SCHEMA_VERSION, SHARE_VERSION, STREAMS_VERSION, SupportedFeature, TRANSACTION_VERSION,
     UpdateFeaturesError, UpdateType,
 };
-pub use health::{PartitionChanges, PartitionHealth};
+pub use health::{PartitionChangeCounts, PartitionHealth};
 pub use heartbeat::{Heartbeat, HeartbeatReply};
 pub use image::{Broker, Drain, Image, Lease, LogTruncation, Partition, Topic, TopicChange};
+pub use incarnation::{
+    ClusterIncarnation, RestoreError, RestoreSource, RestoredTopic, is_epoch_skip,
+};
 pub use internal::{
-    CONSUMER_OFFSETS, SCHEMA_REGISTRY, TRANSACTION_STATE, internal_topics_lack_replicas,
+    CONSUMER_OFFSETS, SCHEMA_REGISTRY, TRANSACTION_STATE, internal_topics_need_replicas,
     is_internal, new_internal_topic,
 };
-pub use lives::{Life, Remains, RestoreError, RestoredTopic, has_skipped};
+pub use maintenance::{
+    AcquireLeaseError, BrokerLoad, DrainBlocker, DrainBrokerError, DrainProgress,
+    ForgetBrokerError, LeaseClock, NotHeld, RestartCheck, RestartImpact, Voter, broker_loads,
+};
 pub use names::{TopicNameError, check_topic_name, topic_names_collide};
 pub use partitions::{
     AlterPartition, AlterPartitionError, AlterPartitionReply, CommitTier, CommitTierError,
-    Departure, ElectLeaderError, ElectLeadersReply, Election, LogReport, LogReports, LogSummary,
-    ReassignError, ReassignReply, Reassignment, Recovered, UncleanElectionReply,
+    ElectLeaderError, ElectLeadersReply, ElectionType, LogReport, LogReports, LogSummary,
+    PendingIsrRemoval, ReassignError, ReassignReply, Reassignment, RecoveryOutcome,
+    UncleanElectionReply,
 };
 pub use record::{Record, Resource, ResourceError, Subject};
 pub use security::{CredentialChange, NAME_BYTES_MAX, QuotaChange, SecurityError, SecurityResults};
 pub use topics::{
     Assignment, ClaimTopicError, CreatePartitionsError, CreateTopicError, CreatedTopic,
-    DeleteTopicError, DeletedTopic, NewPartitions, NewTopic, PARTITIONS_MAX_PER_REQUEST,
+    DeleteTopicError, DeletedTopic, MAX_PARTITIONS_PER_REQUEST, NewPartitions, NewTopic,
     TooManyPartitions, TopicRef,
-};
-pub use upkeep::{
-    AcquireLeaseError, DrainBrokerError, DrainProgress, ForgetBrokerError, Harm, LeaseClock, Load,
-    NotHeld, Obstacle, RestartCheck, Voter, loads,
 };

@@ -11,13 +11,13 @@ pub enum TopicNameError {
     Dots,
     /// More than 249 characters.
     #[error("topic name must be at most 249 characters, found {found}")]
-    Long {
+    TooLong {
         /// How many.
         found: usize,
     },
     /// A character outside of `[a-zA-Z0-9._-]`.
     #[error("topic name may contain only ASCII letters, digits, '.', '_' and '-': {name:?}")]
-    Characters {
+    InvalidCharacters {
         /// The name.
         name: String,
     },
@@ -42,7 +42,7 @@ pub enum TopicNameError {
 }
 
 /// The longest name, so that `name-partition.log` and its suffixes fit a file system's 255 bytes.
-const NAME_LEN_MAX: usize = 249;
+const MAX_NAME_LEN: usize = 249;
 
 /// Checks length and characters.
 pub fn check_topic_name(name: &str) -> Result<(), TopicNameError> {
@@ -50,9 +50,11 @@ pub fn check_topic_name(name: &str) -> Result<(), TopicNameError> {
     match name {
         "" => Err(TopicNameError::Empty),
         "." | ".." => Err(TopicNameError::Dots),
-        _ if name.len() > NAME_LEN_MAX => Err(TopicNameError::Long { found: name.chars().count() }),
+        _ if name.len() > MAX_NAME_LEN => {
+            Err(TopicNameError::TooLong { found: name.chars().count() })
+        }
         _ if !name.bytes().all(is_legal) => {
-            Err(TopicNameError::Characters { name: name.to_owned() })
+            Err(TopicNameError::InvalidCharacters { name: name.to_owned() })
         }
         _ => Ok(()),
     }
@@ -60,11 +62,11 @@ pub fn check_topic_name(name: &str) -> Result<(), TopicNameError> {
 
 /// Whether two different names differ in `.` and `_` only.
 pub fn topic_names_collide(a: &str, b: &str) -> bool {
-    a != b && flattened(a) == flattened(b)
+    a != b && metric_name(a) == metric_name(b)
 }
 
 /// The name as metrics show it. Two names with one such form collide.
-pub(super) fn flattened(name: &str) -> String {
+pub(super) fn metric_name(name: &str) -> String {
     name.replace('.', "_")
 }
 
@@ -73,7 +75,7 @@ mod tests {
     use super::{check_topic_name, topic_names_collide};
 
     #[test]
-    fn names_are_kafkas() {
+    fn name_rules_match_kafka() {
         for good in ["a", "order-placed", "A.b_c-9", "...", "__consumer_offsets", &"x".repeat(249)]
         {
             assert_eq!(check_topic_name(good), Ok(()), "{good}");
@@ -96,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn names_that_metrics_cannot_tell_apart_collide() {
+    fn names_that_differ_only_in_dots_and_underscores_collide() {
         assert!(topic_names_collide("a.b", "a_b"));
         assert!(topic_names_collide("a.b_c", "a_b.c"));
         assert!(!topic_names_collide("a.b", "a.b"));

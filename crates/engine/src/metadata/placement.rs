@@ -29,7 +29,7 @@ pub struct Candidate {
 ///
 /// # Panics
 /// If there are fewer candidates than replicas, or no replicas: callers refuse that before.
-pub fn place(
+pub fn assign_replicas(
     candidates: &[Candidate],
     partitions: usize,
     replication_factor: usize,
@@ -42,8 +42,8 @@ pub fn place(
     let start = usize::try_from(start % len as u64).expect("below the number of brokers");
     (0..partitions)
         .map(|partition| {
-            let at = start + partition;
-            replicas(&order, at % len, partition / len, replication_factor)
+            let position = start + partition;
+            choose_replicas(&order, position % len, partition / len, replication_factor)
         })
         .collect()
 }
@@ -57,12 +57,12 @@ fn alternate_racks(candidates: &[Candidate]) -> Vec<&Candidate> {
     for rack in racks.values_mut() {
         rack.sort_by_key(|candidate| candidate.id);
     }
-    let deepest = racks.values().map(Vec::len).max().unwrap_or_default();
+    let max_rack_size = racks.values().map(Vec::len).max().unwrap_or_default();
     let at_depth = |depth| racks.values().filter_map(move |rack| rack.get(depth).copied());
-    (0..deepest).flat_map(at_depth).collect()
+    (0..max_rack_size).flat_map(at_depth).collect()
 }
 
-fn replicas(
+fn choose_replicas(
     order: &[&Candidate],
     leader: usize,
     shift: usize,
@@ -70,20 +70,20 @@ fn replicas(
 ) -> Vec<BrokerId> {
     let mut chosen = vec![order[leader]];
     // The others, in their order behind the leader, turned by `shift`.
-    let others = order.len() - 1;
-    let mut left: Vec<&Candidate> = (0..others)
-        .map(|step| order[(leader + 1 + (step + shift) % others) % order.len()])
+    let other_count = order.len() - 1;
+    let mut remaining: Vec<&Candidate> = (0..other_count)
+        .map(|step| order[(leader + 1 + (step + shift) % other_count) % order.len()])
         .collect();
     while chosen.len() < replication_factor {
-        let in_rack = |candidate: &Candidate| {
+        let replicas_in_rack = |candidate: &Candidate| {
             chosen.iter().filter(|other| other.rack == candidate.rack).count()
         };
-        let (at, _) = left
+        let (position, _) = remaining
             .iter()
             .enumerate()
-            .min_by_key(|(at, candidate)| (in_rack(candidate), *at))
+            .min_by_key(|(position, candidate)| (replicas_in_rack(candidate), *position))
             .expect("as many candidates as replicas");
-        chosen.push(left.remove(at));
+        chosen.push(remaining.remove(position));
     }
     chosen.iter().map(|candidate| candidate.id).collect()
 }
@@ -92,7 +92,7 @@ fn replicas(
 mod tests {
     use proptest::prelude::*;
 
-    use super::{Candidate, place};
+    use super::{Candidate, assign_replicas};
     use crate::ids::BrokerId;
 
     fn candidates(racks: &[&str]) -> Vec<Candidate> {
@@ -106,7 +106,7 @@ mod tests {
     }
 
     fn check(racks: &[&str], partitions: usize, replicas: usize, start: u64, expected: &str) {
-        let plan = place(&candidates(racks), partitions, replicas, start);
+        let plan = assign_replicas(&candidates(racks), partitions, replicas, start);
         let text: Vec<String> = plan
             .iter()
             .map(|ids| ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(" "))
@@ -115,25 +115,25 @@ mod tests {
     }
 
     #[test]
-    fn one_broker_takes_everything() {
+    fn single_broker_gets_all_partitions() {
         check(&[""], 3, 1, 12345, "1, 1, 1");
     }
 
     #[test]
-    fn leaders_go_round_and_followers_shift() {
+    fn leaders_are_round_robin_and_followers_shift() {
         check(&["", "", "", ""], 8, 3, 0, "1 2 3, 2 3 4, 3 4 1, 4 1 2, 1 3 4, 2 4 1, 3 1 2, 4 2 3");
         check(&["", "", ""], 3, 2, 2, "3 1, 1 2, 2 3");
     }
 
     #[test]
-    fn replicas_spread_over_racks() {
+    fn replicas_are_spread_over_racks() {
         check(&["a", "a", "b", "b", "c", "c"], 3, 3, 0, "1 3 5, 3 5 2, 5 2 4");
         check(&["a", "a", "a", "b"], 4, 2, 0, "1 4, 4 2, 2 4, 3 4");
     }
 
     proptest! {
         #[test]
-        fn leaders_are_balanced_and_replicas_differ(
+        fn leaders_are_balanced_and_replicas_are_distinct(
             racks in prop::collection::vec(prop::sample::select(vec!["", "a", "b", "c"]), 1..9),
             partitions in 0..40usize,
             replicas in 1..9usize,
@@ -141,25 +141,25 @@ mod tests {
         ) {
             let candidates = candidates(&racks);
             let replicas = replicas.min(candidates.len());
-            let plan = place(&candidates, partitions, replicas, start);
+            let plan = assign_replicas(&candidates, partitions, replicas, start);
             prop_assert_eq!(plan.len(), partitions);
-            let mut leads = vec![0usize; candidates.len() + 1];
+            let mut leader_counts = vec![0usize; candidates.len() + 1];
             let distinct = racks.iter().collect::<std::collections::BTreeSet<_>>().len();
             for ids in &plan {
                 let mut unique = ids.clone();
                 unique.sort_unstable();
                 unique.dedup();
                 prop_assert_eq!(unique.len(), replicas);
-                leads[usize::try_from(ids[0].0).unwrap()] += 1;
+                leader_counts[usize::try_from(ids[0].0).unwrap()] += 1;
                 let used = unique
                     .iter()
                     .map(|id| racks[usize::try_from(id.0).unwrap() - 1])
                     .collect::<std::collections::BTreeSet<_>>();
                 prop_assert_eq!(used.len(), replicas.min(distinct));
             }
-            let most = leads[1..].iter().max().unwrap();
-            let least = leads[1..].iter().min().unwrap();
-            prop_assert!(most - least <= 1);
+            let max = leader_counts[1..].iter().max().unwrap();
+            let min = leader_counts[1..].iter().min().unwrap();
+            prop_assert!(max - min <= 1);
         }
     }
 }

@@ -7,14 +7,14 @@ use std::sync::Arc;
 
 use crate::ids::{BrokerId, TopicId};
 use crate::security::SecurityRecord;
-use crate::tier::Tier;
+use crate::tier::ManifestPointer;
 
 use super::features::{
-    LEVEL_OF_ADDED_RESOURCES, LEVEL_OF_RECOVERY, LEVEL_OF_SECURITY, LEVEL_OF_THE_FIRST,
-    LEVEL_OF_TIERS, LEVEL_OF_UPKEEP,
+    LEVEL_ADDED_RESOURCES, LEVEL_INITIAL, LEVEL_MAINTENANCE, LEVEL_SECURITY, LEVEL_TIERED_STORAGE,
+    LEVEL_UNCLEAN_RECOVERY,
 };
 use super::image::{Broker, Drain, Lease, Partition};
-use super::lives::Life;
+use super::incarnation::ClusterIncarnation;
 
 /// One change.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -75,7 +75,7 @@ pub enum Record {
     /// Whether the balancer is to run until nothing is left to do.
     Balance {
         /// Somebody asked for it.
-        is_asked: bool,
+        is_requested: bool,
     },
     /// Broker epochs up to this one are given away, also to brokers that are gone.
     BrokerEpochs {
@@ -125,25 +125,25 @@ pub enum Record {
         next: i64,
     },
     /// Other segments of a partition are in the bucket than before.
-    Tier {
+    ManifestPointer {
         /// Its topic.
         topic_id: TopicId,
         /// Its index.
         index: i32,
         /// Which ones.
-        tier: Tier,
+        pointer: ManifestPointer,
     },
     /// Another life of the cluster begins, or none has a bucket any more.
-    Life {
+    ClusterIncarnation {
         /// [`Image::life`](super::Image::life).
-        life: Option<Life>,
+        incarnation: Option<ClusterIncarnation>,
     },
     /// Whether objects of a topic that is gone are still in the bucket.
-    Remnant {
+    PendingRemoteDeletion {
         /// The topic.
         topic_id: TopicId,
         /// Some are.
-        is_left: bool,
+        is_pending: bool,
     },
 }
 
@@ -164,13 +164,15 @@ impl Record {
     /// The level of [`METADATA_VERSION`](super::METADATA_VERSION) from which on it may be written.
     pub fn level(&self) -> i16 {
         match self {
-            Self::Tier { .. } | Self::Remnant { .. } | Self::Life { .. } => LEVEL_OF_TIERS,
-            Self::Security(_) => LEVEL_OF_SECURITY,
+            Self::ManifestPointer { .. }
+            | Self::PendingRemoteDeletion { .. }
+            | Self::ClusterIncarnation { .. } => LEVEL_TIERED_STORAGE,
+            Self::Security(_) => LEVEL_SECURITY,
             Self::Config { resource, .. } => resource.level(),
             Self::Partition { partition, .. } if partition.has_recovery_state() => {
-                LEVEL_OF_RECOVERY
+                LEVEL_UNCLEAN_RECOVERY
             }
-            Self::Drain { .. } | Self::Balance { .. } => LEVEL_OF_UPKEEP,
+            Self::Drain { .. } | Self::Balance { .. } => LEVEL_MAINTENANCE,
             Self::Cluster { .. }
             | Self::Feature { .. }
             | Self::RegisterBroker { .. }
@@ -182,7 +184,7 @@ impl Record {
             | Self::Partition { .. }
             | Self::RemoveTopic { .. }
             | Self::ClaimTopic { .. }
-            | Self::ProducerIds { .. } => LEVEL_OF_THE_FIRST,
+            | Self::ProducerIds { .. } => LEVEL_INITIAL,
         }
     }
 
@@ -205,10 +207,10 @@ impl Record {
             Self::Config { resource, .. } => Some(Subject::Settings(resource.clone())),
             Self::BrokerEpochs { .. }
             | Self::ProducerIds { .. }
-            | Self::Tier { .. }
-            | Self::Remnant { .. }
+            | Self::ManifestPointer { .. }
+            | Self::PendingRemoteDeletion { .. }
             | Self::Security(_)
-            | Self::Life { .. } => None,
+            | Self::ClusterIncarnation { .. } => None,
         }
     }
 }
@@ -287,10 +289,8 @@ impl Resource {
     /// The metadata level that its settings need.
     pub(super) fn level(&self) -> i16 {
         match self {
-            Self::Topic(_) | Self::Broker(_) | Self::AllBrokers | Self::Group(_) => {
-                LEVEL_OF_THE_FIRST
-            }
-            Self::ClientMetrics(_) | Self::GroupAuthors(_) => LEVEL_OF_ADDED_RESOURCES,
+            Self::Topic(_) | Self::Broker(_) | Self::AllBrokers | Self::Group(_) => LEVEL_INITIAL,
+            Self::ClientMetrics(_) | Self::GroupAuthors(_) => LEVEL_ADDED_RESOURCES,
         }
     }
 

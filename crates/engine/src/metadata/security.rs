@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use wire::acl::{Acl, AclFilter, CLUSTER_NAME, PatternType, ResourceType};
 
-use super::features::LEVEL_OF_SECURITY;
+use super::features::LEVEL_SECURITY;
 use super::{Controller, Decision, LevelTooLow, Record};
 use crate::security::{
     Credential, CredentialKey, Entity, QuotaKind, Rate, SecurityRecord, parse_network,
@@ -83,7 +83,7 @@ impl Controller<'_> {
             let candidates: Vec<&Arc<Acl>> =
                 match (filter.resource_type, filter.pattern_type, &filter.resource_name) {
                     (Some(kind), Some(pattern), Some(name)) if pattern != PatternType::Match => {
-                        acls.of_pattern(kind, pattern, name)
+                        acls.for_pattern(kind, pattern, name)
                             .into_iter()
                             .flat_map(|it| it.values().flatten())
                             .collect()
@@ -136,7 +136,7 @@ impl Controller<'_> {
         changes: Vec<QuotaChange>,
         validate_only: bool,
     ) -> Decision<SecurityResults<()>> {
-        let (existing, mut seen) = (&self.image.security().quotas, BTreeSet::new());
+        let (existing, mut entities) = (&self.image.security().quotas, BTreeSet::new());
         let decision = self.each(changes, |(entity, values), records| {
             let entity = entity.map_err(SecurityError::Invalid)?;
             require(entity != Entity::default(), "the entity is empty")?;
@@ -144,7 +144,7 @@ impl Controller<'_> {
                 entity.components().all(|(_, name)| name.is_none_or(is_name)),
                 "a name must have 1 to 1024 bytes",
             )?;
-            require(seen.insert(entity.clone()), "the entity is repeated")?;
+            require(entities.insert(entity.clone()), "the entity is repeated")?;
             let mut rates = BTreeMap::new();
             for (key, value) in values {
                 // It can never be set, so there is nothing to remove.
@@ -156,7 +156,11 @@ impl Controller<'_> {
             }
             rates.retain(|kind, rate| existing.get(&entity, *kind) != *rate);
             if !rates.is_empty() && !existing.entities().contains_key(&entity) {
-                check_limit(existing.entities().len() + seen.len(), ENTRIES_MAX, "quota entities")?;
+                check_limit(
+                    existing.entities().len() + entities.len(),
+                    ENTRIES_MAX,
+                    "quota entities",
+                )?;
             }
             records.extend(
                 rates
@@ -165,7 +169,7 @@ impl Controller<'_> {
             );
             Ok(())
         });
-        decision.unless(validate_only)
+        decision.unless_validate_only(validate_only)
     }
 
     /// Decides the items of a request one by one.
@@ -176,7 +180,7 @@ impl Controller<'_> {
     ) -> Decision<SecurityResults<T>> {
         let (count, mut records) = (items.len(), Vec::new());
         let results = items.into_iter().map(|item| {
-            self.needs_level(LEVEL_OF_SECURITY)?;
+            self.require_level(LEVEL_SECURITY)?;
             check_limit(count, CHANGES_MAX, "changes per request")?;
             decide(item, &mut records)
         });
@@ -232,8 +236,8 @@ fn require(condition: bool, problem: &'static str) -> Result<(), SecurityError> 
     if condition { Ok(()) } else { Err(SecurityError::Invalid(problem)) }
 }
 
-fn check_limit(count: usize, limit: usize, what: &'static str) -> Result<(), SecurityError> {
-    if count <= limit { Ok(()) } else { Err(SecurityError::Limit(limit, what)) }
+fn check_limit(count: usize, limit: usize, subject: &'static str) -> Result<(), SecurityError> {
+    if count <= limit { Ok(()) } else { Err(SecurityError::Limit(limit, subject)) }
 }
 
 #[cfg(test)]

@@ -5,7 +5,7 @@ use std::time::Duration;
 use proptest::prelude::*;
 use wire::ErrorCode;
 
-use super::{Answer, Follow, Step};
+use super::{FollowerAction, FollowerState, PartitionResponse};
 use crate::log::{Epochs, LogState};
 use crate::{LeaderEpoch, Now, Offset};
 
@@ -19,87 +19,99 @@ fn epochs(entries: &[(i32, Offset)]) -> Epochs {
     epochs
 }
 
-fn ok(log_start: Offset) -> Answer {
-    Answer { error: ErrorCode::None, diverging: None, log_start }
+fn ok(log_start: Offset) -> PartitionResponse {
+    PartitionResponse { error: ErrorCode::None, diverging: None, log_start }
 }
 
 /// The log is 10..50 with epoch 1 from 10, 3 from 20, 5 from 40; 30 is committed.
-fn check(answer: Answer, expected: Step) {
+fn check(response: PartitionResponse, expected: FollowerAction) {
     let log = LogState::new(10, 50, 30);
-    let known = epochs(&[(1, 10), (3, 20), (5, 40)]);
-    assert_eq!(Follow::new(LeaderEpoch(6)).answered(&answer, &log, &known, NOW), expected);
+    let cache = epochs(&[(1, 10), (3, 20), (5, 40)]);
+    assert_eq!(
+        FollowerState::new(LeaderEpoch(6)).on_response(&response, &log, &cache, NOW),
+        expected
+    );
 }
 
 #[test]
 fn records_are_appended() {
-    check(ok(0), Step::Append);
+    check(ok(0), FollowerAction::Append);
 }
 
 #[test]
-fn a_diverging_end_is_cut_to_where_both_may_agree() {
-    let diverging = |epoch, end| Answer { diverging: Some((LeaderEpoch(epoch), end)), ..ok(0) };
-    let cut = |to, is_committed| Step::Cut { to, is_committed };
-    check(diverging(5, 45), cut(45, false));
-    check(diverging(4, 48), cut(40, false));
-    check(diverging(3, 35), cut(35, false));
-    check(diverging(3, 44), cut(40, false));
-    check(diverging(3, 25), cut(25, true));
-    check(diverging(2, 33), cut(20, true));
-    check(diverging(0, 12), cut(10, true));
-    check(diverging(0, 5), Step::StartAgain { at: 0, is_committed: true });
+fn diverged_log_is_truncated_to_where_the_logs_may_agree() {
+    let diverging =
+        |epoch, end| PartitionResponse { diverging: Some((LeaderEpoch(epoch), end)), ..ok(0) };
+    let truncate = |to, loses_committed| FollowerAction::Truncate { to, loses_committed };
+    check(diverging(5, 45), truncate(45, false));
+    check(diverging(4, 48), truncate(40, false));
+    check(diverging(3, 35), truncate(35, false));
+    check(diverging(3, 44), truncate(40, false));
+    check(diverging(3, 25), truncate(25, true));
+    check(diverging(2, 33), truncate(20, true));
+    check(diverging(0, 12), truncate(10, true));
+    check(diverging(0, 5), FollowerAction::ResetLog { at: 0, loses_committed: true });
 }
 
 #[test]
-fn what_is_in_the_bucket_alone_is_not_copied() {
-    let moved = Answer { error: ErrorCode::OffsetMovedToTieredStorage, ..ok(0) };
-    check(moved, Step::BeginBehind);
+fn records_only_in_remote_storage_are_not_fetched() {
+    let moved = PartitionResponse { error: ErrorCode::OffsetMovedToTieredStorage, ..ok(0) };
+    check(moved, FollowerAction::ResetToRemoteEnd);
 }
 
 #[test]
-fn what_proves_no_divergence_cuts_nothing() {
-    let diverging = |epoch, end| Answer { diverging: Some((LeaderEpoch(epoch), end)), ..ok(0) };
-    check(diverging(5, 50), Step::Nothing);
-    check(diverging(7, 90), Step::Nothing);
-    check(diverging(-1, -1), Step::Nothing);
+fn response_without_a_real_divergence_truncates_nothing() {
+    let diverging =
+        |epoch, end| PartitionResponse { diverging: Some((LeaderEpoch(epoch), end)), ..ok(0) };
+    check(diverging(5, 50), FollowerAction::Retry);
+    check(diverging(7, 90), FollowerAction::Retry);
+    check(diverging(-1, -1), FollowerAction::Retry);
 }
 
 #[test]
-fn a_log_that_the_leader_has_outlived_begins_again() {
-    let outside = |log_start| Answer { error: ErrorCode::OffsetOutOfRange, ..ok(log_start) };
-    check(outside(60), Step::StartAgain { at: 60, is_committed: false });
-    check(outside(50), Step::Nothing);
-    check(outside(0), Step::Nothing);
-    check(outside(-1), Step::Nothing);
+fn log_below_the_leaders_start_offset_is_reset() {
+    let out_of_range =
+        |log_start| PartitionResponse { error: ErrorCode::OffsetOutOfRange, ..ok(log_start) };
+    check(out_of_range(60), FollowerAction::ResetLog { at: 60, loses_committed: false });
+    check(out_of_range(50), FollowerAction::Retry);
+    check(out_of_range(0), FollowerAction::Retry);
+    check(out_of_range(-1), FollowerAction::Retry);
     let empty = LogState::new(70, 70, 70);
-    let mut follow = Follow::new(LeaderEpoch(6));
-    let begun = Step::StartAgain { at: 0, is_committed: false };
-    assert_eq!(follow.answered(&outside(0), &empty, &Epochs::default(), NOW), begun);
+    let mut follower = FollowerState::new(LeaderEpoch(6));
+    let reset = FollowerAction::ResetLog { at: 0, loses_committed: false };
+    assert_eq!(follower.on_response(&out_of_range(0), &empty, &Epochs::default(), NOW), reset);
 }
 
 #[test]
-fn errors_are_answered_by_ever_longer_pauses() {
-    let mut follow = Follow::new(LeaderEpoch(6));
+fn errors_back_off_exponentially() {
+    let mut follower = FollowerState::new(LeaderEpoch(6));
     let log = LogState::new(0, 0, 0);
-    let at = |ms| Now { wall_ms: 0, tick: Duration::from_millis(ms) };
-    let refused = Answer { error: ErrorCode::FencedLeaderEpoch, ..ok(0) };
+    let time_at = |ms| Now { wall_ms: 0, tick: Duration::from_millis(ms) };
+    let fenced = PartitionResponse { error: ErrorCode::FencedLeaderEpoch, ..ok(0) };
     let mut ms = 0;
-    for pause in [2, 4, 8, 16, 32, 64, 128, 256, 512, 1000, 1000] {
-        assert!(follow.may_fetch(at(ms)));
-        assert_eq!(follow.answered(&refused, &log, &Epochs::default(), at(ms)), Step::Nothing);
-        assert!(!follow.may_fetch(at(ms + pause - 1)));
-        assert!(follow.may_fetch(Now { wall_ms: 0, tick: follow.not_before() }));
-        ms += pause;
+    for backoff in [2, 4, 8, 16, 32, 64, 128, 256, 512, 1000, 1000] {
+        assert!(follower.may_fetch(time_at(ms)));
+        assert_eq!(
+            follower.on_response(&fenced, &log, &Epochs::default(), time_at(ms)),
+            FollowerAction::Retry
+        );
+        assert!(!follower.may_fetch(time_at(ms + backoff - 1)));
+        assert!(follower.may_fetch(Now { wall_ms: 0, tick: follower.next_fetch_at() }));
+        ms += backoff;
     }
-    assert_eq!(follow.answered(&ok(0), &log, &Epochs::default(), at(ms)), Step::Append);
-    follow.failed(at(ms));
-    assert!(!follow.may_fetch(at(ms + 999)), "what cannot be taken over is no end of it");
-    follow.wrote();
-    follow.failed(at(ms));
-    assert!(follow.may_fetch(at(ms + 2)));
+    assert_eq!(
+        follower.on_response(&ok(0), &log, &Epochs::default(), time_at(ms)),
+        FollowerAction::Append
+    );
+    follower.on_failure(time_at(ms));
+    assert!(!follower.may_fetch(time_at(ms + 999)), "what cannot be taken over is no end of it");
+    follower.on_appended();
+    follower.on_failure(time_at(ms));
+    assert!(follower.may_fetch(time_at(ms + 2)));
 }
 
 /// A log as its epochs: (epoch, how many records).
-fn log() -> impl Strategy<Value = Vec<i32>> {
+fn log_epochs() -> impl Strategy<Value = Vec<i32>> {
     prop::collection::vec((1..6i32, 1..4usize), 0..5).prop_map(|mut runs| {
         runs.sort();
         runs.dedup_by_key(|(epoch, _)| *epoch);
@@ -108,48 +120,48 @@ fn log() -> impl Strategy<Value = Vec<i32>> {
 }
 
 fn epochs_of(records: &[i32]) -> Epochs {
-    let mut known = Epochs::default();
+    let mut cache = Epochs::default();
     for (offset, epoch) in (0..).zip(records) {
-        known.assign(LeaderEpoch(*epoch), offset);
+        cache.assign(LeaderEpoch(*epoch), offset);
     }
-    known
+    cache
 }
 
 proptest! {
     /// Two logs that agree up to somewhere: the follower ends with a prefix of the leader's, and
     /// loses nothing of what both have.
     #[test]
-    fn cutting_ends_at_a_common_prefix(common in log(), ours in log(), theirs in log()) {
-        let above = |tail: Vec<i32>, even: i32| -> Vec<i32> {
+    fn truncation_converges_on_a_common_prefix(common in log_epochs(), follower_tail in log_epochs(), leader_tail in log_epochs()) {
+        let with_tail = |tail: Vec<i32>, parity: i32| -> Vec<i32> {
             // The same epoch is never written by two leaders: odd ones here, even ones there.
             let base = common.last().map_or(0, |epoch| epoch * 2);
-            let tail = tail.into_iter().map(|epoch| base + epoch * 2 + even);
+            let tail = tail.into_iter().map(|epoch| base + epoch * 2 + parity);
             common.iter().map(|epoch| epoch * 2).chain(tail).collect()
         };
-        let leader = above(theirs, 0);
-        let mut own = above(ours, 1);
-        let mut follow = Follow::new(LeaderEpoch(99));
+        let leader_log = with_tail(leader_tail, 0);
+        let mut follower_log = with_tail(follower_tail, 1);
+        let mut follower = FollowerState::new(LeaderEpoch(99));
         for _ in 0..20 {
-            let end = own.len() as Offset;
-            let last = own.last().map_or(-1, |epoch| *epoch);
-            let known = epochs_of(&leader);
-            let found = known.end_offset_for(LeaderEpoch(last), leader.len() as Offset);
-            let diverging = match found {
-                Some((epoch, at)) if epoch.0 < last || at < end => Some((epoch, at)),
-                None if last >= 0 => known.latest().map(|it| (it.epoch, leader.len() as Offset)),
+            let end = follower_log.len() as Offset;
+            let last = follower_log.last().map_or(-1, |epoch| *epoch);
+            let cache = epochs_of(&leader_log);
+            let epoch_end = cache.end_offset_for(LeaderEpoch(last), leader_log.len() as Offset);
+            let diverging = match epoch_end {
+                Some((epoch, end_offset)) if epoch.0 < last || end_offset < end => Some((epoch, end_offset)),
+                None if last >= 0 => cache.latest().map(|it| (it.epoch, leader_log.len() as Offset)),
                 _ => None,
             };
-            let answer = Answer { diverging, ..ok(0) };
+            let response = PartitionResponse { diverging, ..ok(0) };
             let state = LogState::new(0, end, 0);
-            match follow.answered(&answer, &state, &epochs_of(&own), NOW) {
-                Step::Append => break,
-                Step::Cut { to, .. } => own.truncate(usize::try_from(to).unwrap()),
-                other => prop_assert!(leader.is_empty(), "{:?}", other),
+            match follower.on_response(&response, &state, &epochs_of(&follower_log), NOW) {
+                FollowerAction::Append => break,
+                FollowerAction::Truncate { to, .. } => follower_log.truncate(usize::try_from(to).unwrap()),
+                other => prop_assert!(leader_log.is_empty(), "{:?}", other),
             }
         }
-        if !leader.is_empty() {
-            prop_assert_eq!(&own[..], &leader[..own.len().min(leader.len())]);
-            prop_assert!(own.len() >= common.len());
+        if !leader_log.is_empty() {
+            prop_assert_eq!(&follower_log[..], &leader_log[..follower_log.len().min(leader_log.len())]);
+            prop_assert!(follower_log.len() >= common.len());
         }
     }
 }

@@ -2,17 +2,17 @@
 
 use std::time::Duration;
 
-use super::{Begin, Fetched, Progress, Proposal};
+use super::{FollowerFetch, IsrProposal, LeaderStart, LeaderState};
 use crate::metadata::Partition;
 use crate::{BrokerId, LeaderEpoch, Now, Offset};
 
-const LAG_MAX: Duration = Duration::from_secs(10);
+const MAX_LAG: Duration = Duration::from_secs(10);
 
 fn ids(ids: &[i32]) -> Vec<BrokerId> {
     ids.iter().map(|id| BrokerId(*id)).collect()
 }
 
-fn place(partition_epoch: i32, isr: &[i32], elr: &[i32]) -> Partition {
+fn partition_state(partition_epoch: i32, isr: &[i32], elr: &[i32]) -> Partition {
     Partition {
         leader: Some(BrokerId(1)),
         leader_epoch: LeaderEpoch(4),
@@ -27,36 +27,42 @@ fn place(partition_epoch: i32, isr: &[i32], elr: &[i32]) -> Partition {
     }
 }
 
-fn at(ms: u64) -> Now {
+fn time_at(ms: u64) -> Now {
     Now { wall_ms: 0, tick: Duration::from_millis(ms) }
 }
 
 /// Broker 1 begins to lead, with a log that ends at `start`.
-fn begin(
-    place: &Partition,
-    start: Offset,
+fn start_leading(
+    partition: &Partition,
+    epoch_start: Offset,
     high_watermark: Offset,
-    before: Option<&Progress>,
-) -> Progress {
-    Progress::new(Begin { me: BrokerId(1), place, start, high_watermark, before })
+    previous: Option<&LeaderState>,
+) -> LeaderState {
+    LeaderState::new(LeaderStart {
+        leader_id: BrokerId(1),
+        partition,
+        epoch_start,
+        high_watermark,
+        previous,
+    })
 }
 
 /// Broker 1 leads 1, 2 and 3 in epoch 4, which begins at 100; its log ends at `end`.
 struct Leader {
-    progress: Progress,
+    state: LeaderState,
     end: Offset,
     ms: u64,
     /// Who may not join.
     stopping: Vec<BrokerId>,
     /// Where the followers' logs begin.
-    start: Offset,
+    follower_log_start: Offset,
 }
 
 impl Leader {
     fn new(isr: &[i32], elr: &[i32]) -> Self {
-        let place = place(7, isr, elr);
-        let progress = begin(&place, 100, 90, None);
-        Self { progress, end: 100, ms: 0, stopping: Vec::new(), start: 0 }
+        let partition = partition_state(7, isr, elr);
+        let state = start_leading(&partition, 100, 90, None);
+        Self { state, end: 100, ms: 0, stopping: Vec::new(), follower_log_start: 0 }
     }
 
     fn fetch(&mut self, follower: i32, offset: Offset) -> &mut Self {
@@ -64,11 +70,19 @@ impl Leader {
     }
 
     fn fetch_as(&mut self, follower: i32, broker_epoch: i64, offset: Offset) -> &mut Self {
-        let (follower, now) = (BrokerId(follower), at(self.ms));
+        let (follower, now) = (BrokerId(follower), time_at(self.ms));
         let may_join = !self.stopping.contains(&follower);
-        let (start, end) = (self.start, self.end);
-        let fetched = Fetched { follower, broker_epoch, offset, start, end, may_join, now };
-        self.progress.fetched(fetched);
+        let (start, end) = (self.follower_log_start, self.end);
+        let fetch = FollowerFetch {
+            follower,
+            broker_epoch,
+            offset,
+            log_start: start,
+            leader_end: end,
+            may_join,
+            now,
+        };
+        self.state.on_fetch(fetch);
         self
     }
 
@@ -77,27 +91,27 @@ impl Leader {
         self
     }
 
-    fn pass(&mut self, ms: u64) -> &mut Self {
+    fn advance_time(&mut self, ms: u64) -> &mut Self {
         self.ms += ms;
         self
     }
 
-    fn configure(&mut self, partition_epoch: i32, isr: &[i32], elr: &[i32]) -> &mut Self {
-        self.progress.configured(&place(partition_epoch, isr, elr));
+    fn apply_metadata(&mut self, partition_epoch: i32, isr: &[i32], elr: &[i32]) -> &mut Self {
+        self.state.on_partition_change(&partition_state(partition_epoch, isr, elr));
         self
     }
 
     fn watermark(&mut self) -> Offset {
-        self.progress.high_watermark(self.end, 2)
+        self.state.high_watermark(self.end, 2)
     }
 
-    fn proposal(&mut self) -> Option<Proposal> {
+    fn proposal(&mut self) -> Option<IsrProposal> {
         let may_join = |id| !self.stopping.contains(&id);
-        self.progress.proposal(self.end, at(self.ms), LAG_MAX, &may_join)
+        self.state.propose_isr(self.end, time_at(self.ms), MAX_LAG, &may_join)
     }
 
     /// The proposal as `id:epoch …`.
-    fn proposes(&mut self) -> Option<String> {
+    fn proposed_isr(&mut self) -> Option<String> {
         let proposal = self.proposal()?;
         let isr = proposal.isr.iter().map(|(id, epoch)| format!("{id}:{epoch}"));
         Some(isr.collect::<Vec<_>>().join(" "))
@@ -105,7 +119,7 @@ impl Leader {
 }
 
 #[test]
-fn the_watermark_is_what_all_in_sync_have() {
+fn high_watermark_is_the_lowest_offset_in_the_isr() {
     let mut leader = Leader::new(&[1, 2, 3], &[]);
     leader.append(120).fetch(2, 115);
     assert_eq!(leader.watermark(), 90, "the third has not fetched yet");
@@ -118,254 +132,263 @@ fn the_watermark_is_what_all_in_sync_have() {
 }
 
 #[test]
-fn who_may_not_join_is_not_proposed_and_not_waited_for() {
+fn ineligible_follower_is_not_proposed_or_waited_for() {
     let mut leader = Leader::new(&[1, 2], &[]);
     leader.stopping = ids(&[3]);
     leader.append(120).fetch(2, 120).fetch(3, 120);
-    assert_eq!(leader.proposes(), None);
+    assert_eq!(leader.proposed_isr(), None);
     leader.append(130).fetch(2, 130);
     assert_eq!(leader.watermark(), 130);
     leader.stopping.clear();
-    assert_eq!(leader.proposes(), None, "it has fallen behind");
+    assert_eq!(leader.proposed_isr(), None, "it has fallen behind");
     leader.fetch(3, 130).append(140).fetch(2, 140);
     assert_eq!(leader.watermark(), 130, "it is about to join");
-    assert_eq!(leader.proposes().as_deref(), Some("1:-1 2:2 3:3"));
+    assert_eq!(leader.proposed_isr().as_deref(), Some("1:-1 2:2 3:3"));
 }
 
 #[test]
-fn it_waits_for_the_records_of_this_epoch() {
+fn high_watermark_waits_until_the_isr_reaches_the_epoch_start() {
     let mut leader = Leader::new(&[1, 2], &[]);
     leader.fetch(2, 95);
-    assert_eq!((leader.watermark(), leader.progress.knows_watermark()), (90, false));
+    assert_eq!((leader.watermark(), leader.state.is_high_watermark_known()), (90, false));
     leader.fetch(2, 100);
-    assert_eq!((leader.watermark(), leader.progress.knows_watermark()), (100, true));
+    assert_eq!((leader.watermark(), leader.state.is_high_watermark_known()), (100, true));
 }
 
 /// While too few are in sync nothing more is committed; what is can be read.
 #[test]
-fn a_leader_that_goes_on_in_the_next_epoch_serves_what_was_committed() {
+fn leader_that_continues_in_the_next_epoch_knows_its_high_watermark() {
     let mut leader = Leader::new(&[1, 2], &[]);
     let next = |leader: &Leader, epochs: i32| {
-        let mut place = place(8, &[1], &[2]);
-        place.leader_epoch.0 += epochs;
-        begin(&place, 130, 120, Some(&leader.progress))
+        let mut partition = partition_state(8, &[1], &[2]);
+        partition.leader_epoch.0 += epochs;
+        start_leading(&partition, 130, 120, Some(&leader.state))
     };
-    assert!(!next(&leader, 1).knows_watermark(), "it did not know the watermark");
+    assert!(!next(&leader, 1).is_high_watermark_known(), "it did not know the watermark");
     leader.append(120).fetch(2, 120);
     assert_eq!(leader.watermark(), 120);
-    let mut goes_on = next(&leader, 1);
-    assert_eq!((goes_on.high_watermark(130, 2), goes_on.knows_watermark()), (120, true));
-    assert!(!next(&leader, 2).knows_watermark(), "somebody else may have led in between");
+    let mut continued = next(&leader, 1);
+    assert_eq!(
+        (continued.high_watermark(130, 2), continued.is_high_watermark_known()),
+        (120, true)
+    );
+    assert!(!next(&leader, 2).is_high_watermark_known(), "somebody else may have led in between");
 }
 
 #[test]
-fn too_few_in_sync_commit_nothing() {
-    let mut alone = Leader::new(&[1], &[]);
-    alone.append(120);
-    assert_eq!(alone.watermark(), 90);
-    assert_eq!(alone.progress.high_watermark(120, 1), 120);
+fn nothing_is_committed_below_the_minimum_isr() {
+    let mut sole_member = Leader::new(&[1], &[]);
+    sole_member.append(120);
+    assert_eq!(sole_member.watermark(), 90);
+    assert_eq!(sole_member.state.high_watermark(120, 1), 120);
     // The setting says that one is enough, and the controller does not know that yet.
-    let mut alone = Leader::new(&[1], &[2]);
-    assert_eq!(alone.progress.high_watermark(120, 1), 90, "the other may be elected");
-    alone.configure(8, &[1], &[]);
-    assert_eq!(alone.progress.high_watermark(120, 1), 120);
+    let mut sole_member = Leader::new(&[1], &[2]);
+    assert_eq!(sole_member.state.high_watermark(120, 1), 90, "the other may be elected");
+    sole_member.apply_metadata(8, &[1], &[]);
+    assert_eq!(sole_member.state.high_watermark(120, 1), 120);
 }
 
 #[test]
-fn no_more_can_be_in_sync_than_there_are_replicas_and_those_to_come_do_not_count() {
-    let mut place = place(7, &[1], &[]);
-    assert_eq!(begin(&place, 0, 0, None).high_watermark(5, place.enough(2)), 0);
-    place.adding = ids(&[2, 3]);
-    assert_eq!(begin(&place, 0, 0, None).high_watermark(5, place.enough(2)), 5);
+fn min_isr_is_capped_at_the_replica_count_without_adding_replicas() {
+    let mut partition = partition_state(7, &[1], &[]);
+    assert_eq!(
+        start_leading(&partition, 0, 0, None).high_watermark(5, partition.effective_min_isr(2)),
+        0
+    );
+    partition.adding = ids(&[2, 3]);
+    assert_eq!(
+        start_leading(&partition, 0, 0, None).high_watermark(5, partition.effective_min_isr(2)),
+        5
+    );
 }
 
 #[test]
-fn a_follower_that_has_all_that_is_committed_joins() {
+fn follower_with_all_committed_records_joins_the_isr() {
     let mut leader = Leader::new(&[1, 2], &[]);
     leader.append(120).fetch(2, 120).watermark();
     leader.fetch(3, 110);
-    assert_eq!(leader.proposes(), None, "120 is committed");
+    assert_eq!(leader.proposed_isr(), None, "120 is committed");
     leader.fetch(3, 120);
-    assert_eq!(leader.proposes().as_deref(), Some("1:-1 2:2 3:3"));
-    assert_eq!(leader.proposes(), None, "one at a time");
+    assert_eq!(leader.proposed_isr().as_deref(), Some("1:-1 2:2 3:3"));
+    assert_eq!(leader.proposed_isr(), None, "one at a time");
     // Whether it is taken or not: it counts.
     leader.append(130).fetch(2, 130);
     assert_eq!(leader.watermark(), 120);
     leader.fetch(3, 125);
     assert_eq!(leader.watermark(), 125);
-    leader.progress.answered(true);
-    assert_eq!(leader.proposes(), None, "the metadata will tell");
-    leader.configure(8, &[1, 2, 3], &[]);
+    leader.state.on_proposal_response(true);
+    assert_eq!(leader.proposed_isr(), None, "the metadata will tell");
+    leader.apply_metadata(8, &[1, 2, 3], &[]);
     assert_eq!(leader.watermark(), 125);
-    assert_eq!(leader.proposes(), None);
+    assert_eq!(leader.proposed_isr(), None);
 }
 
 #[test]
-fn the_watermark_waits_for_one_that_is_about_to_join() {
+fn high_watermark_waits_for_a_joining_follower() {
     let mut leader = Leader::new(&[1, 2], &[]);
     leader.fetch(2, 100).fetch(3, 100).append(110).fetch(2, 110);
     assert_eq!(leader.watermark(), 100, "under load it would never be level");
     leader.fetch(3, 110);
     assert_eq!(leader.watermark(), 110);
     // One that stopped fetching is not waited for.
-    leader.progress.answered(false);
-    leader.append(120).fetch(2, 120).fetch(3, 110).pass(600);
+    leader.state.on_proposal_response(false);
+    leader.append(120).fetch(2, 120).fetch(3, 110).advance_time(600);
     assert_eq!(leader.watermark(), 110);
     leader.proposal();
-    leader.configure(8, &[1, 2], &[]);
+    leader.apply_metadata(8, &[1, 2], &[]);
     assert_eq!(leader.watermark(), 120);
 }
 
 #[test]
-fn a_follower_that_lags_leaves() {
+fn lagging_follower_is_removed_from_the_isr() {
     let mut leader = Leader::new(&[1, 2, 3], &[]);
     leader.append(120).fetch(2, 120).fetch(3, 110);
-    assert_eq!(leader.proposes(), None);
-    leader.pass(9_000).append(200).fetch(2, 200).fetch(3, 120);
-    assert_eq!(leader.proposes(), None);
+    assert_eq!(leader.proposed_isr(), None);
+    leader.advance_time(9_000).append(200).fetch(2, 200).fetch(3, 120);
+    assert_eq!(leader.proposed_isr(), None);
     // At 9 s it had all of what there was at 0 s.
-    leader.pass(900).fetch(3, 150);
-    assert_eq!(leader.proposes(), None);
-    leader.pass(200).fetch(3, 160);
-    assert_eq!(leader.proposes().as_deref(), Some("1:-1 2:2"));
+    leader.advance_time(900).fetch(3, 150);
+    assert_eq!(leader.proposed_isr(), None);
+    leader.advance_time(200).fetch(3, 160);
+    assert_eq!(leader.proposed_isr().as_deref(), Some("1:-1 2:2"));
     leader.watermark();
     assert_eq!(leader.watermark(), 160, "it counts until it is out");
-    leader.configure(8, &[1, 2], &[]);
+    leader.apply_metadata(8, &[1, 2], &[]);
     assert_eq!(leader.watermark(), 200);
 }
 
 #[test]
-fn nobody_lags_behind_a_log_that_does_not_grow() {
+fn caught_up_followers_of_an_idle_log_stay_in_the_isr() {
     let mut leader = Leader::new(&[1, 2, 3], &[]);
     leader.fetch(2, 100).fetch(3, 100);
-    leader.pass(60_000);
-    assert_eq!(leader.proposes(), None);
+    leader.advance_time(60_000);
+    assert_eq!(leader.proposed_isr(), None);
 }
 
 #[test]
-fn one_that_had_everything_and_did_not_fetch_for_long_has_all_of_its_time() {
+fn idle_caught_up_follower_gets_the_full_lag_time_after_an_append() {
     let mut leader = Leader::new(&[1, 2, 3], &[]);
     leader.fetch(2, 100).fetch(3, 100);
     for _ in 0..100 {
-        leader.pass(1000);
-        assert_eq!(leader.proposes(), None);
+        leader.advance_time(1000);
+        assert_eq!(leader.proposed_isr(), None);
     }
-    leader.append(110).pass(50);
-    assert_eq!(leader.proposes(), None, "it could not know");
+    leader.append(110).advance_time(50);
+    assert_eq!(leader.proposed_isr(), None, "it could not know");
     // Its last Fetch is long ago, and had all of that time: that says nothing about now.
-    leader.fetch(2, 105).pass(9_900);
-    assert_eq!(leader.proposes(), None);
-    leader.fetch(2, 110).pass(200);
-    assert_eq!(leader.proposes().as_deref(), Some("1:-1 2:2"));
+    leader.fetch(2, 105).advance_time(9_900);
+    assert_eq!(leader.proposed_isr(), None);
+    leader.fetch(2, 110).advance_time(200);
+    assert_eq!(leader.proposed_isr().as_deref(), Some("1:-1 2:2"));
 }
 
 #[test]
-fn one_that_never_came_leaves_and_one_that_is_not_known_is_not_vouched_for() {
+fn absent_follower_is_removed_and_proposals_need_all_broker_epochs() {
     let mut leader = Leader::new(&[1, 2, 3], &[]);
-    assert_eq!(leader.proposes(), None);
-    leader.pass(5_000).append(110).fetch(2, 110);
-    leader.pass(5_100).fetch(2, 110);
-    assert_eq!(leader.proposes().as_deref(), Some("1:-1 2:2"));
+    assert_eq!(leader.proposed_isr(), None);
+    leader.advance_time(5_000).append(110).fetch(2, 110);
+    leader.advance_time(5_100).fetch(2, 110);
+    assert_eq!(leader.proposed_isr().as_deref(), Some("1:-1 2:2"));
     let mut leader = Leader::new(&[1, 2], &[3]);
     leader.fetch(3, 100);
-    assert_eq!(leader.proposes(), None, "of the second no epoch is known yet");
+    assert_eq!(leader.proposed_isr(), None, "of the second no epoch is known yet");
     leader.fetch(2, 100);
-    assert_eq!(leader.proposes().as_deref(), Some("1:-1 2:2 3:3"));
+    assert_eq!(leader.proposed_isr().as_deref(), Some("1:-1 2:2 3:3"));
 }
 
 #[test]
-fn a_refused_proposal_counts_no_more_and_one_without_answer_does() {
-    for is_answered in [true, false] {
+fn rejected_proposal_stops_counting_but_an_unresolved_one_does_not() {
+    for is_rejected in [true, false] {
         let mut leader = Leader::new(&[1, 2], &[]);
         leader.fetch(2, 100).fetch(3, 100);
-        assert_eq!(leader.proposes().as_deref(), Some("1:-1 2:2 3:3"));
-        if is_answered {
-            leader.progress.answered(false);
+        assert_eq!(leader.proposed_isr().as_deref(), Some("1:-1 2:2 3:3"));
+        if is_rejected {
+            leader.state.on_proposal_response(false);
         } else {
-            leader.progress.unanswered();
+            leader.state.on_proposal_outcome_unknown();
         }
         leader.append(110).fetch(2, 110);
-        assert_eq!(leader.watermark(), if is_answered { 110 } else { 100 });
-        assert_eq!(leader.proposes(), None, "after a pause");
-        leader.pass(300);
-        let again = leader.proposes();
+        assert_eq!(leader.watermark(), if is_rejected { 110 } else { 100 });
+        assert_eq!(leader.proposed_isr(), None, "after a pause");
+        leader.advance_time(300);
+        let retry = leader.proposed_isr();
         // The third is behind now; a proposal of what is makes the old one void.
-        assert_eq!(again.as_deref(), if is_answered { None } else { Some("1:-1 2:2 3:3") });
-        leader.progress.answered(false);
-        assert_eq!(leader.watermark(), if is_answered { 110 } else { 100 });
-        leader.configure(8, &[1, 2], &[]);
+        assert_eq!(retry.as_deref(), if is_rejected { None } else { Some("1:-1 2:2 3:3") });
+        leader.state.on_proposal_response(false);
+        assert_eq!(leader.watermark(), if is_rejected { 110 } else { 100 });
+        leader.apply_metadata(8, &[1, 2], &[]);
         assert_eq!(leader.watermark(), 110);
     }
 }
 
 #[test]
-fn answers_to_what_is_settled_change_nothing() {
+fn late_responses_and_stale_metadata_are_ignored() {
     let mut leader = Leader::new(&[1, 2], &[]);
     leader.fetch(2, 100).fetch(3, 100);
     let first = leader.proposal().unwrap();
     assert_eq!((first.leader_epoch, first.partition_epoch), (LeaderEpoch(4), 7));
-    leader.configure(8, &[1, 2, 3], &[]);
-    leader.progress.unanswered();
-    leader.progress.answered(false);
-    assert_eq!(leader.proposes(), None);
-    leader.configure(7, &[1, 2], &[]);
+    leader.apply_metadata(8, &[1, 2, 3], &[]);
+    leader.state.on_proposal_outcome_unknown();
+    leader.state.on_proposal_response(false);
+    assert_eq!(leader.proposed_isr(), None);
+    leader.apply_metadata(7, &[1, 2], &[]);
     leader.append(110).fetch(2, 110);
     assert_eq!(leader.watermark(), 100, "older metadata mean nothing");
 }
 
 #[test]
-fn a_follower_that_left_or_started_anew_begins_at_nothing() {
+fn follower_progress_is_reset_after_isr_removal_or_restart() {
     let mut leader = Leader::new(&[1, 2, 3], &[]);
     leader.fetch(2, 100).fetch(3, 100);
-    leader.configure(8, &[1, 2], &[]);
-    assert_eq!(leader.proposes(), None, "what it had is not what it has");
+    leader.apply_metadata(8, &[1, 2], &[]);
+    assert_eq!(leader.proposed_isr(), None, "what it had is not what it has");
     leader.fetch_as(3, 30, 40);
     leader.fetch_as(3, 3, 100);
-    assert_eq!(leader.proposes(), None, "that was its old process");
+    assert_eq!(leader.proposed_isr(), None, "that was its old process");
     leader.fetch_as(3, 30, 100);
-    assert_eq!(leader.proposes().as_deref(), Some("1:-1 2:2 3:30"));
+    assert_eq!(leader.proposed_isr().as_deref(), Some("1:-1 2:2 3:30"));
     leader.fetch(9, 100);
-    assert_eq!(leader.progress.followers.len(), 2, "it is no replica");
+    assert_eq!(leader.state.followers.len(), 2, "it is no replica");
 }
 
 #[test]
-fn who_could_serve_consumers_is_in_sync_and_has_fetched() {
+fn read_replica_candidates_are_in_sync_and_have_fetched() {
     let mut leader = Leader::new(&[1, 2], &[]);
-    assert_eq!(leader.progress.holders().count(), 0);
+    assert_eq!(leader.state.in_sync_followers().count(), 0);
     leader.append(120).fetch(2, 110).fetch(3, 120);
-    let held = |leader: &Leader| -> Vec<_> {
-        leader.progress.holders().map(|it| (it.id.0, it.start, it.end)).collect()
+    let followers = |leader: &Leader| -> Vec<_> {
+        leader.state.in_sync_followers().map(|it| (it.id.0, it.start, it.end)).collect()
     };
-    assert_eq!(held(&leader), [(2, 0, 110)]);
-    leader.configure(8, &[1, 3], &[]);
-    assert_eq!(held(&leader), [(3, 0, 120)]);
+    assert_eq!(followers(&leader), [(2, 0, 110)]);
+    leader.apply_metadata(8, &[1, 3], &[]);
+    assert_eq!(followers(&leader), [(3, 0, 120)]);
 }
 
 #[test]
-fn the_lag_is_that_of_the_follower_that_is_furthest_behind() {
+fn lag_is_that_of_the_slowest_follower() {
     let mut leader = Leader::new(&[1, 2, 3], &[]);
-    assert_eq!(leader.progress.lag(100), 0, "nobody has fetched yet");
+    assert_eq!(leader.state.lag(100), 0, "nobody has fetched yet");
     leader.append(120).fetch(2, 110).fetch(3, 120);
-    assert_eq!(leader.progress.lag(120), 10);
+    assert_eq!(leader.state.lag(120), 10);
 }
 
 #[test]
-fn records_are_deleted_when_whoever_may_lead_begins_behind_them() {
+fn deletion_completes_when_all_possible_leaders_advance_their_log_start() {
     let mut leader = Leader::new(&[1, 2], &[]);
-    assert!(!leader.progress.all_begin_at(5), "it has not said where it begins");
+    assert!(!leader.state.all_start_at_or_after(5), "it has not said where it begins");
     leader.fetch(2, 100);
-    assert!(!leader.progress.all_begin_at(5));
-    leader.start = 5;
+    assert!(!leader.state.all_start_at_or_after(5));
+    leader.follower_log_start = 5;
     leader.fetch(2, 100);
-    assert!(leader.progress.all_begin_at(5) && !leader.progress.all_begin_at(6));
+    assert!(leader.state.all_start_at_or_after(5) && !leader.state.all_start_at_or_after(6));
     // Another is about to join.
-    leader.start = 0;
+    leader.follower_log_start = 0;
     leader.fetch(3, 100);
-    assert!(!leader.progress.all_begin_at(5));
-    leader.start = 5;
+    assert!(!leader.state.all_start_at_or_after(5));
+    leader.follower_log_start = 5;
     leader.fetch(3, 100);
-    assert!(leader.progress.all_begin_at(5));
+    assert!(leader.state.all_start_at_or_after(5));
     // One that is away may come back, and lead.
-    let alone = Leader::new(&[1], &[2]);
-    assert!(!alone.progress.all_begin_at(0));
+    let sole_member = Leader::new(&[1], &[2]);
+    assert!(!sole_member.state.all_start_at_or_after(0));
 }

@@ -14,6 +14,6 @@
 
 pub mod follower;
 pub mod leader;
-pub mod nearest;
 pub mod replica;
+pub mod replica_selector;
 pub mod throttle;

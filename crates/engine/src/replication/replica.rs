@@ -12,8 +12,8 @@
 //! A replica leads or fetches only while no other job can move the end of its log. A new assignment
 //! takes effect at once, unless such a job is running; then it takes effect when the job ends.
 
-use super::follower::Follow;
-use super::leader::{Begin, Progress};
+use super::follower::FollowerState;
+use super::leader::{LeaderStart, LeaderState};
 use crate::metadata::Partition;
 use crate::{BrokerId, LeaderEpoch, Offset};
 
@@ -23,9 +23,9 @@ pub enum State {
     /// The partition has no leader.
     Offline,
     /// Accepts appends and tracks its followers.
-    Leader(Progress),
+    Leader(LeaderState),
     /// Fetches from the leader, unless its log is corrupt.
-    Follower(Follow),
+    Follower(FollowerState),
     /// A write that started in an earlier role is still running, so the log's end is unknown.
     FinishingWrite,
     /// Compares the log with remote storage, which may have committed records that the log lacks.
@@ -161,17 +161,17 @@ impl Replica {
     }
 
     /// The followers' progress, if this replica leads.
-    pub fn progress(&self) -> Option<&Progress> {
+    pub fn progress(&self) -> Option<&LeaderState> {
         if let State::Leader(progress) = &self.state { Some(progress) } else { None }
     }
 
     /// Like [`Self::progress`], for updates.
-    pub fn progress_mut(&mut self) -> Option<&mut Progress> {
+    pub fn progress_mut(&mut self) -> Option<&mut LeaderState> {
         if let State::Leader(progress) = &mut self.state { Some(progress) } else { None }
     }
 
     /// The fetch state, if this replica may append records from its leader.
-    pub fn fetching(&mut self) -> Option<&mut Follow> {
+    pub fn fetching(&mut self) -> Option<&mut FollowerState> {
         match &mut self.state {
             State::Follower(follower) if self.corrupt_from.is_none() => Some(follower),
             _ => None,
@@ -273,7 +273,7 @@ impl Replica {
         let term = Some((facts.assignment.leader, facts.assignment.leader_epoch));
         if std::mem::replace(&mut self.term, term) == term {
             if let State::Leader(progress) = &mut self.state {
-                progress.configured(facts.assignment);
+                progress.on_partition_change(facts.assignment);
             }
             return Effects::default();
         }
@@ -328,20 +328,20 @@ impl Replica {
         let may_lead = self.is_elected() && !self.needs_remote_check;
         // A leader that continues in a new epoch keeps its running write.
         self.state = if may_lead && (before.is_some() || !facts.is_writing) {
-            let Facts { assignment: place, end: start, high_watermark, .. } = *facts;
-            State::Leader(Progress::new(Begin {
-                me: self.me,
-                place,
-                start,
+            let Facts { assignment, end: start, high_watermark, .. } = *facts;
+            State::Leader(LeaderState::new(LeaderStart {
+                leader_id: self.me,
+                partition: assignment,
+                epoch_start: start,
                 high_watermark,
-                before,
+                previous: before,
             }))
         } else if facts.is_writing {
             State::FinishingWrite
         } else if self.needs_remote_check {
             State::ResettingToRemote
         } else if self.leader().is_some() {
-            State::Follower(Follow::new(facts.assignment.leader_epoch))
+            State::Follower(FollowerState::new(facts.assignment.leader_epoch))
         } else {
             State::Offline
         };

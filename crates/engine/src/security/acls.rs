@@ -43,7 +43,7 @@ impl Acls {
     }
 
     /// The ACLs of one resource pattern.
-    pub(crate) fn of_pattern(
+    pub(crate) fn for_pattern(
         &self,
         kind: ResourceType,
         pattern: PatternType,
@@ -53,7 +53,7 @@ impl Acls {
     }
 
     pub(crate) fn contains(&self, acl: &Acl) -> bool {
-        let entries = self.of_pattern(acl.resource_type, acl.pattern_type, &acl.resource_name);
+        let entries = self.for_pattern(acl.resource_type, acl.pattern_type, &acl.resource_name);
         entries.and_then(|it| it.get(&acl.principal)).is_some_and(|it| it.contains(acl))
     }
 
@@ -76,14 +76,14 @@ impl Acls {
 
     /// The ACLs of every pattern that matches a resource.
     #[inline]
-    pub(crate) fn of_resource<'a>(
+    pub(crate) fn for_resource<'a>(
         &'a self,
         kind: ResourceType,
         name: &'a str,
     ) -> impl Iterator<Item = &'a ByPrincipal> {
         let literals = [name, "*"]
             .into_iter()
-            .filter_map(move |name| self.of_pattern(kind, PatternType::Literal, name));
+            .filter_map(move |name| self.for_pattern(kind, PatternType::Literal, name));
         let prefixed = self
             .patterns
             .get(&(kind, PatternType::Prefixed))
@@ -101,7 +101,7 @@ impl Acls {
         name: &str,
     ) -> bool {
         let (mut has_acls, mut is_allowed) = (false, false);
-        for entries in self.of_resource(kind, name) {
+        for entries in self.for_resource(kind, name) {
             has_acls = true;
             for acl in applicable(entries, requester, operation) {
                 match acl.permission {
@@ -318,10 +318,10 @@ mod tests {
 
     #[test]
     fn removal_leaves_nothing_behind() {
-        let mut all = acls(&["allow app * read literal a", "deny b * read prefixed a"]);
-        for acl in all.clone().iter() {
-            all.set(acl, false);
+        let mut acl_set = acls(&["allow app * read literal a", "deny b * read prefixed a"]);
+        for acl in acl_set.clone().iter() {
+            acl_set.set(acl, false);
         }
-        assert_eq!(all, Acls::default());
+        assert_eq!(acl_set, Acls::default());
     }
 }

@@ -149,7 +149,7 @@ impl Quotas {
     }
 
     /// The most specific quota of a client, in Kafka's order of precedence, and the clients that share it.
-    pub fn of_client(
+    pub fn for_client(
         &self,
         kind: QuotaKind,
         user: &str,
@@ -171,7 +171,7 @@ impl Quotas {
     }
 
     /// The connection rate of an address, and the entity that its usage is counted under.
-    pub fn of_address(&self, address: IpAddr) -> Option<(Rate, Entity)> {
+    pub fn for_address(&self, address: IpAddr) -> Option<(Rate, Entity)> {
         let [own, default] = [address_name(address), EntityName::Default]
             .map(|it| Entity([EntityName::Absent, EntityName::Absent, it]));
         let rate = self
@@ -237,7 +237,7 @@ mod tests {
                 QuotaKind::Fetch,
                 Rate::new(f64::from(rank)),
             );
-            let (rate, shared) = quotas.of_client(QuotaKind::Fetch, "u", "c").unwrap();
+            let (rate, shared) = quotas.for_client(QuotaKind::Fetch, "u", "c").unwrap();
             assert_eq!(rate.get(), f64::from(rank));
             assert!(
                 shared
@@ -245,7 +245,7 @@ mod tests {
                     .eq(components.iter().map(|(kind, _)| (*kind, Some(&kind[..1]))))
             );
         }
-        assert_eq!(quotas.of_client(QuotaKind::Produce, "u", "c"), None);
+        assert_eq!(quotas.for_client(QuotaKind::Produce, "u", "c"), None);
     }
 
     #[test]

@@ -40,7 +40,7 @@ impl DeadLetterRoute<'_> {
         if !config.has_authorizer() {
             return DeadLetterAccess::Allowed;
         }
-        let lacks = |author: &Author, operation, topic: &str| {
+        let missing_permission = |author: &Author, operation, topic: &str| {
             let requester = Requester {
                 principal: &author.principal,
                 alias: author.alias.as_deref(),
@@ -56,9 +56,10 @@ impl DeadLetterRoute<'_> {
                 )
             })
         };
-        let of_topic = image.author(self.group, DEAD_LETTER_TOPIC);
-        let denial = of_topic.as_ref().and_then(|author| {
-            lacks(author, Write, self.destination).or_else(|| lacks(author, Describe, self.source))
+        let topic_author = image.author(self.group, DEAD_LETTER_TOPIC);
+        let denial = topic_author.as_ref().and_then(|author| {
+            missing_permission(author, Write, self.destination)
+                .or_else(|| missing_permission(author, Describe, self.source))
         });
         if let Some(reason) = denial {
             return DeadLetterAccess::Denied(reason);
@@ -66,9 +67,10 @@ impl DeadLetterRoute<'_> {
         if !self.copies {
             return DeadLetterAccess::Allowed;
         }
-        let mut authors = of_topic.into_iter().chain(image.author(self.group, DEAD_LETTER_COPY));
+        let mut authors =
+            topic_author.into_iter().chain(image.author(self.group, DEAD_LETTER_COPY));
         authors
-            .find_map(|author| lacks(&author, Read, self.source))
+            .find_map(|author| missing_permission(&author, Read, self.source))
             .or_else(|| self.exposure(image, config))
             .map_or(DeadLetterAccess::Allowed, DeadLetterAccess::WithoutCopy)
     }
@@ -78,13 +80,13 @@ impl DeadLetterRoute<'_> {
     fn exposure(&self, image: &Image, config: &SecurityConfig) -> Option<String> {
         let acls = &image.security().acls;
         let resources = [(Group, self.group), (Topic, self.destination), (Topic, self.source)];
-        let entries = resources.into_iter().flat_map(|(kind, name)| acls.of_resource(kind, name));
+        let entries = resources.into_iter().flat_map(|(kind, name)| acls.for_resource(kind, name));
         // `User:*` stands for the users that no ACL names, and the unspecified address for other hosts.
-        let elsewhere = IpAddr::from(Ipv6Addr::UNSPECIFIED);
-        let mut clients = BTreeSet::from([("User:*", elsewhere)]);
+        let other_host = IpAddr::from(Ipv6Addr::UNSPECIFIED);
+        let mut clients = BTreeSet::from([("User:*", other_host)]);
         for acl in entries.flat_map(|it| it.values().flatten()) {
             let network = parse_network(&acl.host).map(|it| Ipv6Addr::from_bits(it.0).into());
-            clients.insert((&acl.principal, network.unwrap_or(elsewhere)));
+            clients.insert((&acl.principal, network.unwrap_or(other_host)));
         }
         let (user, _) = clients.into_iter().find(|&(principal, address)| {
             let allow_by_default = config.allow_by_default;

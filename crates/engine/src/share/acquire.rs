@@ -13,10 +13,10 @@ use wire::share_fetch::response::AcquiredRecords;
 use super::SharePartition;
 use super::partition::State;
 use crate::Offset;
-use crate::log::compact::Aborts;
+use crate::log::compact::AbortedTransactions;
 
 /// The group's limit on records in flight may be exceeded to finish a batch, but never this one. It bounds a snapshot.
-pub const IN_FLIGHT_MAX: i64 = 20_000;
+pub const MAX_IN_FLIGHT: i64 = 20_000;
 
 /// The result of one log read.
 pub struct LogSlice {
@@ -25,7 +25,7 @@ pub struct LogSlice {
     /// Whole batches.
     pub records: Records,
     /// The transactions to hide.
-    pub aborted: Aborts,
+    pub aborted: AbortedTransactions,
 }
 
 /// What a fetch still asks for. Shared by all its partitions.
@@ -142,20 +142,21 @@ impl SharePartition {
             // The bytes of consecutive batches that are sent.
             let mut sent = 0..0;
             for batch in Batches::new(chunk).flatten() {
-                let (header, wanted) = (batch.header(), demand.records);
-                continues &= wanted > 0 && (!demand.has_records || header.size <= demand.bytes);
+                let (header, remaining_records) = (batch.header(), demand.records);
+                continues &=
+                    remaining_records > 0 && (!demand.has_records || header.size <= demand.bytes);
                 if !continues {
                     break;
                 }
                 present.clear();
-                if !header.is_control() && !slice.aborted.hold(header) {
+                if !header.is_control() && !slice.aborted.contains(header) {
                     record_offsets(&batch, &mut present);
                 }
                 continues = self.plan_batch(&present, demand, &mut plan);
                 if continues {
                     plan.skip_to(header.next_offset());
                 }
-                if demand.records < wanted {
+                if demand.records < remaining_records {
                     demand.bytes = demand.bytes.saturating_sub(header.size);
                 } else {
                     out.send(chunk, sent.clone());
@@ -165,13 +166,14 @@ impl SharePartition {
             }
             out.send(chunk, sent);
         }
-        let until = now + self.policy.lock_duration;
+        let lock_deadline = now + self.policy.lock_duration;
         self.update(&plan.actions, |run, action, _| match action {
             _ if run.state != State::Available => {}
             Action::Skip => run.state = State::Complete,
             Action::Lock => {
                 run.deliveries = run.deliveries.saturating_add(1);
-                run.state = State::Acquired { member: Arc::clone(&demand.member), until };
+                run.state =
+                    State::Acquired { member: Arc::clone(&demand.member), until: lock_deadline };
                 out.push(&run.offsets, run.deliveries);
             }
         });
@@ -181,7 +183,7 @@ impl SharePartition {
     /// Returns whether all available records of the batch were taken.
     fn plan_batch(&self, present: &[Range<Offset>], demand: &mut Demand, plan: &mut Plan) -> bool {
         let may_exceed = !demand.is_strict && plan.in_flight < self.policy.max_in_flight;
-        let max_in_flight = if may_exceed { IN_FLIGHT_MAX } else { self.policy.max_in_flight };
+        let max_in_flight = if may_exceed { MAX_IN_FLIGHT } else { self.policy.max_in_flight };
         for offsets in present {
             plan.skip_to(offsets.start);
             let runs = self.overlapping(&(plan.next..offsets.end));

@@ -102,7 +102,7 @@ impl DeadLetters {
         if original.is_some() && HEADER_LEN + size > self.max_bytes {
             return self.push(out, offset, range, None);
         }
-        if out.count() > 0 && out.plain_size() + size > self.max_bytes {
+        if out.count() > 0 && out.uncompressed_size() + size > self.max_bytes {
             return Err(offset);
         }
         out.push_parts(self.timestamp, key, value, headers);

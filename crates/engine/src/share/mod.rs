@@ -14,7 +14,7 @@ mod tests;
 use wire::ErrorCode;
 
 pub use self::access::{DeadLetterAccess, DeadLetterRoute};
-pub use self::acquire::{Acquired, Demand, IN_FLIGHT_MAX, LogSlice};
+pub use self::acquire::{Acquired, Demand, LogSlice, MAX_IN_FLIGHT};
 pub use self::dead_letter::DeadLetters;
 pub use self::partition::{AckType, Acknowledgements, Outcomes, Policy, SharePartition};
 pub use self::session::{CLOSE_EPOCH, OPEN_EPOCH, SessionKey, ShareSessions};
@@ -56,9 +56,9 @@ impl From<ErrorCode> for ShareError {
 }
 
 /// Rejects an empty or overlong id.
-pub fn check_id(what: &str, id: &str) -> Result<(), ShareError> {
+pub fn check_id(kind: &str, id: &str) -> Result<(), ShareError> {
     if id.trim().is_empty() || id.len() > ID_BYTES_MAX {
-        return Err(ShareError::invalid(format!("the {what} must have 1 to {ID_BYTES_MAX} bytes")));
+        return Err(ShareError::invalid(format!("the {kind} must have 1 to {ID_BYTES_MAX} bytes")));
     }
     Ok(())
 }

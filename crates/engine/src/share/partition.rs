@@ -90,8 +90,8 @@ impl Acknowledgements {
                 ));
             }
             next = first;
-            for same in types.chunk_by(i8::eq) {
-                let kind = match same[0] {
+            for same_types in types.chunk_by(i8::eq) {
+                let kind = match same_types[0] {
                     0 => AckType::Gap,
                     1 => AckType::Accept,
                     2 => AckType::Release,
@@ -103,12 +103,12 @@ impl Acknowledgements {
                         )));
                     }
                 };
-                if ranges.len() as i64 >= super::IN_FLIGHT_MAX {
+                if ranges.len() as i64 >= super::MAX_IN_FLIGHT {
                     return Err(ShareError::invalid(
                         "more acknowledgements than records in flight",
                     ));
                 }
-                let end = if types.len() == 1 { last + 1 } else { next + same.len() as i64 };
+                let end = if types.len() == 1 { last + 1 } else { next + same_types.len() as i64 };
                 ranges.push((next..end, kind));
                 next = end;
             }
@@ -156,7 +156,7 @@ pub(super) struct Run {
     pub(super) deliveries: i16,
     pub(super) state: State,
     /// Until then, a member that closes its session does not use up the last attempt.
-    pub(super) spared_until: Option<Duration>,
+    pub(super) close_grace_until: Option<Duration>,
 }
 
 impl Run {
@@ -212,7 +212,7 @@ impl SharePartition {
             offsets: it.offsets.clone(),
             deliveries: it.deliveries,
             state: it.archiving.map_or(State::Available, State::Archiving),
-            spared_until: None,
+            close_grace_until: None,
         });
         Self { runs: runs.collect(), policy, outcomes: Outcomes::default() }
     }
@@ -251,18 +251,18 @@ impl SharePartition {
         acks: &Acknowledgements,
         now: Duration,
     ) -> Result<(), ShareError> {
-        let refuse = |message: String| Err(ShareError::new(ErrorCode::InvalidRecordState, message));
+        let reject = |message: String| Err(ShareError::new(ErrorCode::InvalidRecordState, message));
         let policy = self.policy;
         let start = self.runs.first().map_or(0, |run| run.offsets.start);
         for (offsets, kind) in &acks.0 {
             let offsets = &(offsets.start.max(start)..offsets.end.max(start));
             if *kind == AckType::Renew && !policy.allows_renewal {
-                return refuse("share.renew.acknowledge.enable is false for this group".into());
+                return reject("share.renew.acknowledge.enable is false for this group".into());
             }
             let locked = self.overlapping(offsets).filter(|(_, run)| run.is_locked_by(member));
             let count: i64 = locked.map(|(part, _)| part.end - part.start).sum();
             if count != offsets.end - offsets.start && *kind != AckType::Gap {
-                return refuse(format!(
+                return reject(format!(
                     "this member does not hold the locks of offsets {} to {}; they may have expired",
                     offsets.start,
                     offsets.end - 1
@@ -317,7 +317,7 @@ impl SharePartition {
             }
             outcomes.released += run.len();
             if i32::from(run.deliveries) >= policy.delivery_limit
-                && now < *run.spared_until.get_or_insert(now + policy.lock_duration)
+                && now < *run.close_grace_until.get_or_insert(now + policy.lock_duration)
             {
                 run.deliveries -= 1;
                 run.state = State::Available;
@@ -427,13 +427,17 @@ impl SharePartition {
                 match updated.last_mut() {
                     _ if part.state == State::Complete => {}
                     Some(last)
-                        if (last.offsets.end, last.deliveries, &last.state, last.spared_until)
-                            == (
-                                part.offsets.start,
-                                part.deliveries,
-                                &part.state,
-                                part.spared_until,
-                            ) =>
+                        if (
+                            last.offsets.end,
+                            last.deliveries,
+                            &last.state,
+                            last.close_grace_until,
+                        ) == (
+                            part.offsets.start,
+                            part.deliveries,
+                            &part.state,
+                            part.close_grace_until,
+                        ) =>
                     {
                         last.offsets.end = part.offsets.end;
                     }

@@ -115,10 +115,11 @@ impl ShareSessions {
                 format!("a broker's share sessions are limited to {PARTITIONS_MAX} partitions");
             return Err(ShareError::new(ErrorCode::ShareSessionLimitReached, message));
         }
-        let mut all: Vec<_> = session.partitions.iter().map(|it| (*it, new.contains(it))).collect();
-        all.rotate_left(session.fetches % session.partitions.len().max(1));
+        let mut partitions: Vec<_> =
+            session.partitions.iter().map(|it| (*it, new.contains(it))).collect();
+        partitions.rotate_left(session.fetches % session.partitions.len().max(1));
         session.fetches += 1;
-        Ok(all)
+        Ok(partitions)
     }
 
     fn remove(&mut self, key: &SessionKey) {

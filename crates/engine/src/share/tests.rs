@@ -177,10 +177,10 @@ proptest! {
 fn check_against_model(steps: Vec<(i32, usize, usize, Vec<i8>)>) {
     let (mut p, log, mut model) = (fresh(), log(&[0, 10, 20, 30]), [(Model::Available, 0); 40]);
     let released = |count| if count < 3 { Model::Available } else { Model::Archiving };
-    for (now, (action, member, at, types)) in (0..).zip(steps) {
+    for (now, (action, member, start_offset, types)) in (0..).zip(steps) {
         if action < 2 {
             for (first, last, count) in
-                fetch(&mut p, &log, demand(MEMBERS[member], at as i64, action == 0), now)
+                fetch(&mut p, &log, demand(MEMBERS[member], start_offset as i64, action == 0), now)
             {
                 for entry in &mut model[first as usize..=last as usize] {
                     assert_eq!(*entry, (Model::Available, count - 1));
@@ -189,11 +189,11 @@ fn check_against_model(steps: Vec<(i32, usize, usize, Vec<i8>)>) {
             }
         } else {
             let start = model.iter().take_while(|it| it.0 == Model::Complete).count();
-            let ignored = start.saturating_sub(at).min(types.len());
-            let entries = &mut model[at + ignored..at + types.len()];
+            let ignored = start.saturating_sub(start_offset).min(types.len());
+            let entries = &mut model[start_offset + ignored..start_offset + types.len()];
             let is_valid =
-                entries.iter().all(|it| matches!(it.0, Model::Locked(by, _) if by == member));
-            let batch = (at as i64, (at + types.len() - 1) as i64, &types[..]);
+                entries.iter().all(|it| matches!(it.0, Model::Locked(owner, _) if owner == member));
+            let batch = (start_offset as i64, (start_offset + types.len() - 1) as i64, &types[..]);
             assert_eq!(ack(&mut p, MEMBERS[member], batch, now), is_valid);
             for ((state, count), kind) in
                 entries.iter_mut().zip(&types[ignored..]).filter(|_| is_valid)

@@ -45,13 +45,13 @@ pub fn read_metrics(
     is_requested: impl Fn(&str) -> bool,
 ) -> Result<Series, InvalidMetrics> {
     let (mut series, mut points) = (Series::new(), 0);
-    each(message, 1, |resource_metrics| {
+    for_each_field(message, 1, |resource_metrics| {
         let mut common = Attributes::new();
-        each(resource_metrics, 1, |resource| read_attributes(resource, 1, &mut common))?;
-        each(resource_metrics, 2, |scope_metrics| {
-            each(scope_metrics, 2, |metric| {
+        for_each_field(resource_metrics, 1, |resource| read_attributes(resource, 1, &mut common))?;
+        for_each_field(resource_metrics, 2, |scope_metrics| {
+            for_each_field(scope_metrics, 2, |metric| {
                 let mut name = "";
-                each(metric, 1, |bytes| text(bytes).map(|it| name = it))?;
+                for_each_field(metric, 1, |bytes| text(bytes).map(|it| name = it))?;
                 if name.len() > SERIES_BYTES_MAX {
                     return Err(InvalidMetrics::TooLarge);
                 }
@@ -66,11 +66,13 @@ pub fn read_metrics(
                     series.extend(read_point(point, name, common.clone(), is_counter)?);
                     Ok(())
                 };
-                each(metric, 5, |gauge| each(gauge, 1, |point| add(point, false)))?;
-                each(metric, 7, |sum| {
+                for_each_field(metric, 5, |gauge| {
+                    for_each_field(gauge, 1, |point| add(point, false))
+                })?;
+                for_each_field(metric, 7, |sum| {
                     let is_counter =
                         number(sum, 2)? == Some(CUMULATIVE) && number(sum, 3)? == Some(1);
-                    each(sum, 1, |point| add(point, is_counter))
+                    for_each_field(sum, 1, |point| add(point, is_counter))
                 })
             })
         })
@@ -101,22 +103,26 @@ fn read_point(
 }
 
 /// Adds the `KeyValue` elements of a field that have a string, boolean or integer value.
-fn read_attributes(message: &[u8], field: u64, to: &mut Attributes) -> Result<(), InvalidMetrics> {
-    each(message, field, |pair| {
+fn read_attributes(
+    message: &[u8],
+    field: u64,
+    attributes: &mut Attributes,
+) -> Result<(), InvalidMetrics> {
+    for_each_field(message, field, |pair| {
         let (mut key, mut value) = ("", String::new());
-        each(pair, 1, |bytes| text(bytes).map(|it| key = it))?;
-        each(pair, 2, |any| {
+        for_each_field(pair, 1, |bytes| text(bytes).map(|it| key = it))?;
+        for_each_field(pair, 2, |any| {
             let boolean = number(any, 2)?.map(|it| (it != 0).to_string());
             value =
                 boolean.or(number(any, 3)?.map(|it| (it as i64).to_string())).unwrap_or_default();
-            each(any, 1, |bytes| text(bytes).map(|it| value = it.to_owned()))
+            for_each_field(any, 1, |bytes| text(bytes).map(|it| value = it.to_owned()))
         })?;
         if value.is_empty() {
             return Ok(());
         }
         // Java writes `node_id`, and librdkafka `node.id`.
-        to.insert(key.replace(['.', '-'], "_"), value);
-        if size(to) > SERIES_BYTES_MAX { Err(InvalidMetrics::TooLarge) } else { Ok(()) }
+        attributes.insert(key.replace(['.', '-'], "_"), value);
+        if size(attributes) > SERIES_BYTES_MAX { Err(InvalidMetrics::TooLarge) } else { Ok(()) }
     })
 }
 
@@ -134,14 +140,14 @@ enum Value<'a> {
 }
 
 /// Visits each occurrence of a length-delimited field.
-fn each<'a>(
+fn for_each_field<'a>(
     mut message: &'a [u8],
     field: u64,
     mut visit: impl FnMut(&'a [u8]) -> Result<(), InvalidMetrics>,
 ) -> Result<(), InvalidMetrics> {
     while !message.is_empty() {
         match next_field(&mut message).ok_or(InvalidMetrics::Malformed)? {
-            (found, Value::Bytes(bytes)) if found == field => visit(bytes)?,
+            (field_number, Value::Bytes(bytes)) if field_number == field => visit(bytes)?,
             _ => {}
         }
     }
@@ -153,7 +159,7 @@ fn number(mut message: &[u8], field: u64) -> Result<Option<u64>, InvalidMetrics>
     let mut last = None;
     while !message.is_empty() {
         match next_field(&mut message).ok_or(InvalidMetrics::Malformed)? {
-            (found, Value::Number(number)) if found == field => last = Some(number),
+            (field_number, Value::Number(number)) if field_number == field => last = Some(number),
             _ => {}
         }
     }
@@ -225,9 +231,9 @@ mod tests {
         for large in [message("sent", SERIES_MAX + 1), message(&"x".repeat(1020), 1)] {
             assert_eq!(read_metrics(&large, |_| true), Err(InvalidMetrics::TooLarge));
         }
-        let whole = message("sent", 1);
-        for end in 1..whole.len() {
-            assert_eq!(read_metrics(&whole[..end], |_| true), Err(InvalidMetrics::Malformed));
+        let complete = message("sent", 1);
+        for end in 1..complete.len() {
+            assert_eq!(read_metrics(&complete[..end], |_| true), Err(InvalidMetrics::Malformed));
         }
     }
 

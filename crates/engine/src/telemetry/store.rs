@@ -74,11 +74,12 @@ impl ClientMetrics {
     /// The checks that need no metrics, so that a refused push is not decoded.
     pub fn check(&mut self, push: &Push<'_>, now: Duration) -> Result<(), PushError> {
         self.expire(now);
-        let Some(known) = self.instances.get(&push.instance) else { return Ok(()) };
-        if known.is_terminated || known.principal != push.principal {
+        let Some(existing) = self.instances.get(&push.instance) else { return Ok(()) };
+        if existing.is_terminated || existing.principal != push.principal {
             return Err(PushError::InvalidInstance);
         }
-        let is_early = now < known.next_push_at && known.subscription_id == push.assignment.id;
+        let is_early =
+            now < existing.next_push_at && existing.subscription_id == push.assignment.id;
         if is_early && !push.is_terminating { Err(PushError::TooEarly) } else { Ok(()) }
     }
 
@@ -160,31 +161,32 @@ mod tests {
         }
     }
 
-    fn store(all: &mut ClientMetrics, push: &Push<'_>, second: u64) -> Result<(), PushError> {
-        all.store(push, Series::new(), 8, Duration::from_secs(second))
+    fn store(metrics: &mut ClientMetrics, push: &Push<'_>, second: u64) -> Result<(), PushError> {
+        metrics.store(push, Series::new(), 8, Duration::from_secs(second))
     }
 
     #[test]
     fn an_instance_has_one_user_and_keeps_its_interval() {
-        let all = &mut ClientMetrics::default();
-        assert_eq!(store(all, &push(1, "a"), 0), Ok(()));
-        assert_eq!(store(all, &push(1, "a"), 14), Err(PushError::TooEarly));
-        assert_eq!(store(all, &push(1, "b"), 15), Err(PushError::InvalidInstance));
-        assert_eq!(store(all, &push(1, "a"), 15), Ok(()));
-        assert_eq!(store(all, &Push { is_terminating: true, ..push(1, "a") }, 16), Ok(()));
-        assert_eq!(store(all, &push(1, "a"), 50), Err(PushError::InvalidInstance));
-        assert!(all.instances(Duration::from_secs(76)).is_empty());
+        let metrics = &mut ClientMetrics::default();
+        assert_eq!(store(metrics, &push(1, "a"), 0), Ok(()));
+        assert_eq!(store(metrics, &push(1, "a"), 14), Err(PushError::TooEarly));
+        assert_eq!(store(metrics, &push(1, "b"), 15), Err(PushError::InvalidInstance));
+        assert_eq!(store(metrics, &push(1, "a"), 15), Ok(()));
+        assert_eq!(store(metrics, &Push { is_terminating: true, ..push(1, "a") }, 16), Ok(()));
+        assert_eq!(store(metrics, &push(1, "a"), 50), Err(PushError::InvalidInstance));
+        assert!(metrics.instances(Duration::from_secs(76)).is_empty());
     }
 
     #[test]
     fn one_user_cannot_take_the_whole_budget_and_expiry_returns_it() {
-        let all = &mut ClientMetrics::default();
+        let metrics = &mut ClientMetrics::default();
         for (first, user, accepted) in [(0, "a", 4), (10, "b", 2), (20, "c", 2), (30, "d", 0)] {
-            let stored = (first..first + 10).filter(|id| store(all, &push(*id, user), 0).is_ok());
+            let stored =
+                (first..first + 10).filter(|id| store(metrics, &push(*id, user), 0).is_ok());
             assert_eq!(stored.count(), accepted, "{user}");
         }
-        assert_eq!(store(all, &push(0, "a"), 60), Ok(()), "a known client continues");
-        assert_eq!(store(all, &push(30, "d"), 90), Ok(()));
-        assert_eq!((all.used(), all.used_by_user.len()), (2, 2));
+        assert_eq!(store(metrics, &push(0, "a"), 60), Ok(()), "a known client continues");
+        assert_eq!(store(metrics, &push(30, "d"), 90), Ok(()));
+        assert_eq!((metrics.used(), metrics.used_by_user.len()), (2, 2));
     }
 }

@@ -94,7 +94,7 @@ impl Subscription {
         let settings = Settings::subscription(settings)?;
         let mut selectors: [Option<Matcher>; 6] = Default::default();
         for selector in list(&settings.selectors) {
-            let invalid = |why: String| SubscriptionError::Selector(selector.to_owned(), why);
+            let invalid = |reason: String| SubscriptionError::Selector(selector.to_owned(), reason);
             let (index, pattern) = selector
                 .split_once('=')
                 .and_then(|(name, pattern)| {
@@ -159,13 +159,15 @@ pub struct Subscriptions {
 
 impl Subscriptions {
     /// Compiles them. One that only a newer version understands is skipped.
-    pub fn of<'a>(stored: impl Iterator<Item = (&'a Arc<str>, &'a Arc<Properties>)>) -> Self {
-        let mut all = Self::default();
+    pub fn from_image<'a>(
+        stored: impl Iterator<Item = (&'a Arc<str>, &'a Arc<Properties>)>,
+    ) -> Self {
+        let mut subscriptions = Self::default();
         for (name, settings) in stored {
-            all.settings.push(Arc::clone(settings));
-            all.compiled.extend(Subscription::parse(name, settings));
+            subscriptions.settings.push(Arc::clone(settings));
+            subscriptions.compiled.extend(Subscription::parse(name, settings));
         }
-        all
+        subscriptions
     }
 
     /// Whether these are the subscriptions that were compiled.
@@ -216,13 +218,13 @@ mod tests {
             "metrics=c.\ninterval.ms=1000\nmatch=client_id=app-1,client_source_address=127.*",
             "metrics=*\nmatch=client_software_name=java,client_id=all|app",
         ];
-        let all = Subscriptions {
+        let subscriptions = Subscriptions {
             settings: Vec::new(),
             compiled: compiled.map(|it| parse(it).unwrap()).into(),
         };
         let assign = |client_id| {
             let address = "[::ffff:127.0.0.1]:1".parse().unwrap();
-            all.assign(&ClientInfo {
+            subscriptions.assign(&ClientInfo {
                 instance: Uuid([7; 16]),
                 client_id,
                 software: ("java", "4"),
@@ -235,9 +237,9 @@ mod tests {
             ("all", "*", 300_000),
             ("other", "", 300_000),
         ] {
-            let found = assign(client_id);
+            let assignment = assign(client_id);
             assert_eq!(
-                (&*String::from_iter(found.prefixes), found.interval_ms),
+                (&*String::from_iter(assignment.prefixes), assignment.interval_ms),
                 (prefixes, interval_ms)
             );
         }

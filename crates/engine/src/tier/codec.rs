@@ -11,8 +11,8 @@
 
 use wire::record::batch::crc32c;
 
-use super::manifest::{Chunk, Gone, Manifest, Stored};
-use super::{ObjectId, ObjectKind, ObjectName, Tier};
+use super::manifest::{Chunk, Manifest, PendingDeletion, RemoteSegment};
+use super::{ManifestPointer, ObjectId, ObjectKind, ObjectName};
 use crate::ids::{LeaderEpoch, Offset};
 use crate::log::{EpochStart, Epochs};
 
@@ -20,14 +20,14 @@ const VERSION: i16 = 1;
 const CRC_LEN: usize = 4;
 
 /// What a segment has at most, of offsets and of bytes: positions in it are 31 bits.
-const SEGMENT_MAX: u64 = 1 << 31;
+const MAX_SEGMENT_SIZE: u64 = 1 << 31;
 /// By so much notes may be longer than the batches that they are about: each log knows some producers.
-const NOTES_MORE_MAX: u64 = 16 << 20;
+const MAX_INDEX_OVERHEAD: u64 = 16 << 20;
 
-const STORED_LEN: usize = 60;
-const CHUNK_LEN: usize = 64;
+const SEGMENT_ENTRY_LEN: usize = 60;
+const CHUNK_ENTRY_LEN: usize = 64;
 const EPOCH_LEN: usize = 12;
-const GONE_LEN: usize = 37;
+const PENDING_DELETION_LEN: usize = 37;
 
 const SEGMENT: u8 = 0;
 const CHUNK: u8 = 1;
@@ -47,13 +47,13 @@ pub enum DecodeTierError {
     Checksum,
     /// It ends inside a field.
     #[error("the object is truncated in field {field}")]
-    Short {
+    Truncated {
         /// The field.
         field: &'static str,
     },
     /// Bytes are left over.
     #[error("{0} unexpected bytes at the end of the object")]
-    Trailing(usize),
+    TrailingBytes(usize),
     /// A field holds what it cannot hold.
     #[error("invalid value in field {field}")]
     Invalid {
@@ -66,15 +66,15 @@ impl Manifest {
     /// Its object, and the checksum for the pointer.
     pub fn encode(&self) -> (Vec<u8>, u32) {
         let mut w = Writer::new();
-        w.i64(self.cleaned);
+        w.i64(self.cleaned_offset);
         w.list(self.epochs.starts(), |w, it| {
             w.i32(it.epoch.0);
             w.i64(it.start);
         });
-        w.list(&self.front, Writer::stored);
+        w.list(&self.front, Writer::segment);
         w.list(&self.chunks, Writer::chunk);
-        w.list(&self.recent, Writer::stored);
-        w.list(&self.gone, |w, it| {
+        w.list(&self.recent, Writer::segment);
+        w.list(&self.pending_deletions, |w, it| {
             w.name(&it.name);
             w.i64(it.since_ms);
         });
@@ -85,18 +85,18 @@ impl Manifest {
     ///
     /// # Errors
     /// When it is damaged.
-    pub fn found(object: &[u8]) -> Result<Self, DecodeTierError> {
-        let crc = object.first_chunk().ok_or(DecodeTierError::Short { field: "crc" })?;
+    pub fn decode(object: &[u8]) -> Result<Self, DecodeTierError> {
+        let crc = object.first_chunk().ok_or(DecodeTierError::Truncated { field: "crc" })?;
         decode_manifest(object, u32::from_be_bytes(*crc))
     }
 }
 
-impl Tier {
+impl ManifestPointer {
     /// Reads the manifest that it points to.
     ///
     /// # Errors
     /// When that is another object, or damaged.
-    pub fn read(&self, object: &[u8]) -> Result<Manifest, DecodeTierError> {
+    pub fn decode_manifest(&self, object: &[u8]) -> Result<Manifest, DecodeTierError> {
         decode_manifest(object, self.crc)
     }
 }
@@ -104,35 +104,37 @@ impl Tier {
 fn decode_manifest(object: &[u8], crc: u32) -> Result<Manifest, DecodeTierError> {
     let mut r = Reader::open(object, crc)?;
     let manifest = Manifest {
-        cleaned: r.offset()?,
+        cleaned_offset: r.offset()?,
         epochs: r.epochs()?,
-        front: r.list(STORED_LEN, "front", Reader::stored)?,
-        chunks: r.list(CHUNK_LEN, "chunks", Reader::chunk)?,
-        recent: r.list(STORED_LEN, "recent", Reader::stored)?,
-        gone: r
-            .list(GONE_LEN, "gone", |r| Ok(Gone { name: r.name()?, since_ms: r.i64("since")? }))?,
+        front: r.list(SEGMENT_ENTRY_LEN, "front", Reader::segment)?,
+        chunks: r.list(CHUNK_ENTRY_LEN, "chunks", Reader::chunk)?,
+        recent: r.list(SEGMENT_ENTRY_LEN, "recent", Reader::segment)?,
+        pending_deletions: r.list(PENDING_DELETION_LEN, "gone", |r| {
+            Ok(PendingDeletion { name: r.name()?, since_ms: r.i64("since")? })
+        })?,
     };
-    let spans = |segments: &[Stored]| segments.iter().map(|it| (it.base, it.end)).collect();
-    let mut all: Vec<(Offset, Offset)> = spans(&manifest.front);
-    all.extend(manifest.chunks.iter().map(|it| (it.base, it.end)));
-    all.append(&mut spans(&manifest.recent));
-    r.finish(&all)?;
+    let ranges_of =
+        |segments: &[RemoteSegment]| segments.iter().map(|it| (it.base, it.end)).collect();
+    let mut ranges: Vec<(Offset, Offset)> = ranges_of(&manifest.front);
+    ranges.extend(manifest.chunks.iter().map(|it| (it.base, it.end)));
+    ranges.append(&mut ranges_of(&manifest.recent));
+    r.finish(&ranges)?;
     Ok(manifest)
 }
 
 /// The object of a chunk, and its checksum.
-pub(super) fn encode_chunk(segments: &[Stored]) -> (Vec<u8>, u32) {
+pub(super) fn encode_chunk(segments: &[RemoteSegment]) -> (Vec<u8>, u32) {
     let mut w = Writer::new();
-    w.list(segments, Writer::stored);
+    w.list(segments, Writer::segment);
     w.finish()
 }
 
 /// Reads the object of a chunk.
-pub(super) fn decode_chunk(object: &[u8], crc: u32) -> Result<Vec<Stored>, DecodeTierError> {
+pub(super) fn decode_chunk(object: &[u8], crc: u32) -> Result<Vec<RemoteSegment>, DecodeTierError> {
     let mut r = Reader::open(object, crc)?;
-    let segments = r.list(STORED_LEN, "segments", Reader::stored)?;
-    let all: Vec<(Offset, Offset)> = segments.iter().map(|it| (it.base, it.end)).collect();
-    r.finish(&all)?;
+    let segments = r.list(SEGMENT_ENTRY_LEN, "segments", Reader::segment)?;
+    let ranges: Vec<(Offset, Offset)> = segments.iter().map(|it| (it.base, it.end)).collect();
+    r.finish(&ranges)?;
     Ok(segments)
 }
 
@@ -169,30 +171,30 @@ impl Writer {
         self.out.extend(number.to_be_bytes());
     }
 
-    fn list<T>(&mut self, all: &[T], each: impl Fn(&mut Self, &T)) {
-        self.u32(u32::try_from(all.len()).expect("what is listed is in memory, and small"));
-        for one in all {
-            each(self, one);
+    fn list<T>(&mut self, items: &[T], write_item: impl Fn(&mut Self, &T)) {
+        self.u32(u32::try_from(items.len()).expect("what is listed is in memory, and small"));
+        for item in items {
+            write_item(self, item);
         }
     }
 
-    fn place(&mut self, base: Offset, epoch: LeaderEpoch, ObjectId(id): ObjectId) {
+    fn object_key(&mut self, base: Offset, epoch: LeaderEpoch, ObjectId(id): ObjectId) {
         self.i64(base);
         self.i32(epoch.0);
         self.out.extend(id.to_be_bytes());
     }
 
-    fn stored(&mut self, it: &Stored) {
-        self.place(it.base, it.epoch, it.id);
+    fn segment(&mut self, it: &RemoteSegment) {
+        self.object_key(it.base, it.epoch, it.id);
         self.i64(it.end);
         self.i64(it.newest_ms);
         self.u64(it.log_bytes);
-        self.u32(it.notes_bytes);
+        self.u32(it.index_bytes);
         self.u32(it.crc);
     }
 
     fn chunk(&mut self, it: &Chunk) {
-        self.place(it.base, it.epoch, it.id);
+        self.object_key(it.base, it.epoch, it.id);
         self.i64(it.end);
         self.i64(it.first_ms);
         self.i64(it.newest_ms);
@@ -201,7 +203,7 @@ impl Writer {
     }
 
     fn name(&mut self, it: &ObjectName) {
-        self.place(it.base, it.epoch, it.id);
+        self.object_key(it.base, it.epoch, it.id);
         self.out.push(match it.kind {
             ObjectKind::Segment => SEGMENT,
             ObjectKind::Chunk => CHUNK,
@@ -213,36 +215,36 @@ impl Writer {
 type Field = &'static str;
 
 struct Reader<'a> {
-    left: &'a [u8],
+    remaining: &'a [u8],
 }
 
 impl<'a> Reader<'a> {
     fn open(object: &'a [u8], crc: u32) -> Result<Self, DecodeTierError> {
-        let mut head = Self { left: object };
-        let found = head.u32("crc")?;
-        if found != crc || crc32c(head.left) != crc {
+        let mut reader = Self { remaining: object };
+        let stored_crc = reader.u32("crc")?;
+        if stored_crc != crc || crc32c(reader.remaining) != crc {
             return Err(DecodeTierError::Checksum);
         }
-        match head.array("version").map(i16::from_be_bytes)? {
-            VERSION => Ok(head),
+        match reader.array("version").map(i16::from_be_bytes)? {
+            VERSION => Ok(reader),
             version => Err(DecodeTierError::Version(version)),
         }
     }
 
     /// All was read, and what was read follows one another.
-    fn finish(self, spans: &[(Offset, Offset)]) -> Result<(), DecodeTierError> {
-        let is_ascending = spans.is_sorted_by(|one, next| one.1 <= next.0);
-        match self.left.len() {
+    fn finish(self, ranges: &[(Offset, Offset)]) -> Result<(), DecodeTierError> {
+        let is_ascending = ranges.is_sorted_by(|previous, next| previous.1 <= next.0);
+        match self.remaining.len() {
             0 if is_ascending => Ok(()),
             0 => Err(DecodeTierError::Invalid { field: "offsets" }),
-            left => Err(DecodeTierError::Trailing(left)),
+            rest => Err(DecodeTierError::TrailingBytes(rest)),
         }
     }
 
     fn array<const N: usize>(&mut self, field: Field) -> Result<[u8; N], DecodeTierError> {
-        let (taken, left) =
-            self.left.split_first_chunk().ok_or(DecodeTierError::Short { field })?;
-        self.left = left;
+        let (taken, rest) =
+            self.remaining.split_first_chunk().ok_or(DecodeTierError::Truncated { field })?;
+        self.remaining = rest;
         Ok(*taken)
     }
 
@@ -261,13 +263,13 @@ impl<'a> Reader<'a> {
     /// Things of `each` bytes, which are there before there is room for them.
     fn list<T>(
         &mut self,
-        each: usize,
+        item_len: usize,
         field: Field,
         read: impl Fn(&mut Self) -> Result<T, DecodeTierError>,
     ) -> Result<Vec<T>, DecodeTierError> {
         let len = self.u32(field)? as usize;
-        if len > self.left.len() / each {
-            return Err(DecodeTierError::Short { field });
+        if len > self.remaining.len() / item_len {
+            return Err(DecodeTierError::Truncated { field });
         }
         (0..len).map(|_| read(self)).collect()
     }
@@ -304,23 +306,23 @@ impl<'a> Reader<'a> {
         Epochs::from_starts(starts).ok_or(DecodeTierError::Invalid { field: "epochs" })
     }
 
-    fn stored(&mut self) -> Result<Stored, DecodeTierError> {
+    fn segment(&mut self) -> Result<RemoteSegment, DecodeTierError> {
         let (base, epoch, id) = (self.offset()?, self.epoch()?, self.id()?);
-        let stored = Stored {
+        let segment = RemoteSegment {
             base,
             end: self.end(base)?,
             epoch,
             id,
             newest_ms: self.i64("newest")?,
             log_bytes: self.u64("bytes of the log")?,
-            notes_bytes: self.u32("bytes of the notes")?,
+            index_bytes: self.u32("bytes of the notes")?,
             crc: self.u32("crc")?,
         };
         // Whoever reads it takes memory for the notes, and counts within it with 32 bits.
-        let is_possible = stored.end.abs_diff(base) <= SEGMENT_MAX
-            && stored.log_bytes <= SEGMENT_MAX
-            && u64::from(stored.notes_bytes) <= stored.log_bytes + NOTES_MORE_MAX;
-        is_possible.then_some(stored).ok_or(DecodeTierError::Invalid { field: "segment" })
+        let is_valid = segment.end.abs_diff(base) <= MAX_SEGMENT_SIZE
+            && segment.log_bytes <= MAX_SEGMENT_SIZE
+            && u64::from(segment.index_bytes) <= segment.log_bytes + MAX_INDEX_OVERHEAD;
+        is_valid.then_some(segment).ok_or(DecodeTierError::Invalid { field: "segment" })
     }
 
     fn chunk(&mut self) -> Result<Chunk, DecodeTierError> {

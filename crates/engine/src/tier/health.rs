@@ -3,55 +3,62 @@
 use std::time::Duration;
 
 /// Pauses after failures: doubled each time, up to the longest.
-const PAUSE_MIN: Duration = Duration::from_millis(50);
-const PAUSE_MAX: Duration = Duration::from_secs(30);
+const MIN_BACKOFF: Duration = Duration::from_millis(50);
+const MAX_BACKOFF: Duration = Duration::from_secs(30);
 
 /// What is known of a bucket.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Health {
-    trouble: Option<Trouble>,
+pub struct BucketHealth {
+    failure: Option<Failure>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Trouble {
-    why: String,
+struct Failure {
+    error: String,
     since: Duration,
-    pause: Duration,
-    not_before: Duration,
+    backoff: Duration,
+    retry_at: Duration,
 }
 
-impl Health {
+impl BucketHealth {
     /// Why it was not reached when it was last asked, if it was not.
-    pub fn trouble(&self) -> Option<&str> {
-        self.trouble.as_ref().map(|trouble| trouble.why.as_str())
+    pub fn failure(&self) -> Option<&str> {
+        self.failure.as_ref().map(|failure| failure.error.as_str())
     }
 
     /// The monotonic time until which it is left alone, if that is after `now`.
-    pub fn rests_until(&self, now: Duration) -> Option<Duration> {
-        self.trouble.as_ref().map(|trouble| trouble.not_before).filter(|until| *until > now)
+    pub fn backoff_until(&self, now: Duration) -> Option<Duration> {
+        self.failure.as_ref().map(|failure| failure.retry_at).filter(|until| *until > now)
     }
 
     /// It has answered; gives how long it had not.
-    pub fn answered(&mut self, now: Duration) -> Option<Duration> {
-        self.trouble.take().map(|trouble| now.saturating_sub(trouble.since))
+    pub fn on_success(&mut self, now: Duration) -> Option<Duration> {
+        self.failure.take().map(|failure| now.saturating_sub(failure.since))
     }
 
     /// It did not answer, or refused, what it was asked at `asked`. Of several that were asked together the first counts.
     /// `chance` is any number. Says whether that is news.
-    pub fn failed(&mut self, asked: Duration, now: Duration, chance: u64, why: &str) -> bool {
-        let before = self.trouble.take();
-        if let Some(known) = before.as_ref().filter(|known| asked < known.not_before) {
-            self.trouble = Some(Trouble { why: why.to_owned(), ..known.clone() });
+    pub fn on_failure(
+        &mut self,
+        sent_at: Duration,
+        now: Duration,
+        random: u64,
+        error: &str,
+    ) -> bool {
+        let previous = self.failure.take();
+        if let Some(failure) = previous.as_ref().filter(|failure| sent_at < failure.retry_at) {
+            self.failure = Some(Failure { error: error.to_owned(), ..failure.clone() });
             return false;
         }
-        let pause = before.as_ref().map_or(PAUSE_MIN, |known| (known.pause * 2).min(PAUSE_MAX));
+        let backoff =
+            previous.as_ref().map_or(MIN_BACKOFF, |failure| (failure.backoff * 2).min(MAX_BACKOFF));
         // Between half of it and all.
-        let half = pause / 2;
+        let half = backoff / 2;
         let micros = u64::try_from(half.as_micros()).expect("half a minute at most");
-        let not_before = now + half + Duration::from_micros(chance % micros);
-        let since = before.as_ref().map_or(now, |known| known.since);
-        self.trouble = Some(Trouble { why: why.to_owned(), since, pause, not_before });
-        before.is_none()
+        let retry_at = now + half + Duration::from_micros(random % micros);
+        let since = previous.as_ref().map_or(now, |failure| failure.since);
+        self.failure = Some(Failure { error: error.to_owned(), since, backoff, retry_at });
+        previous.is_none()
     }
 }
 
@@ -64,32 +71,32 @@ mod tests {
     }
 
     #[test]
-    fn it_is_asked_less_and_less_until_it_answers() {
-        let (mut health, mut now, mut asked) = (Health::default(), seconds(100), 0);
+    fn backoff_grows_until_a_request_succeeds() {
+        let (mut health, mut now, mut attempts) = (BucketHealth::default(), seconds(100), 0);
         while now < seconds(700) {
-            let was_known = asked > 0;
-            assert_eq!(health.failed(now, now, asked * 7919, "no answer"), !was_known);
-            now = health.rests_until(now).expect("it rests");
-            assert_eq!(health.rests_until(now), None);
-            asked += 1;
+            let was_failing = attempts > 0;
+            assert_eq!(health.on_failure(now, now, attempts * 7919, "no answer"), !was_failing);
+            now = health.backoff_until(now).expect("it rests");
+            assert_eq!(health.backoff_until(now), None);
+            attempts += 1;
         }
         // Ten pauses until the longest one, then one each 15 to 30 seconds.
-        assert!((25..60).contains(&asked), "{asked}");
-        assert_eq!(health.trouble(), Some("no answer"));
-        assert_eq!(health.answered(now), Some(now - seconds(100)));
-        assert_eq!(health.trouble(), None);
-        assert_eq!(health.answered(now), None);
+        assert!((25..60).contains(&attempts), "{attempts}");
+        assert_eq!(health.failure(), Some("no answer"));
+        assert_eq!(health.on_success(now), Some(now - seconds(100)));
+        assert_eq!(health.failure(), None);
+        assert_eq!(health.on_success(now), None);
     }
 
     #[test]
-    fn of_many_that_fail_together_one_counts() {
-        let mut health = Health::default();
+    fn concurrent_failures_extend_the_backoff_once() {
+        let mut health = BucketHealth::default();
         let now = seconds(1);
-        assert!(health.failed(now, now, 0, "a"));
-        let rests_until = health.rests_until(now);
+        assert!(health.on_failure(now, now, 0, "a"));
+        let backoff_until = health.backoff_until(now);
         for _ in 0..100 {
-            assert!(!health.failed(now, now + Duration::from_millis(3), 5, "b"));
+            assert!(!health.on_failure(now, now + Duration::from_millis(3), 5, "b"));
         }
-        assert_eq!((health.rests_until(now), health.trouble()), (rests_until, Some("b")));
+        assert_eq!((health.backoff_until(now), health.failure()), (backoff_until, Some("b")));
     }
 }

@@ -4,46 +4,50 @@
 use std::time::Duration;
 
 /// One in so many requests may be made twice.
-const SHARE: i32 = 20;
+const REQUESTS_PER_HEDGE: i32 = 20;
 /// So many at once, after a time in which none was.
-const AT_ONCE: i32 = 10;
+const MAX_BURST: i32 = 10;
 /// How long a store may take that nobody knows yet.
-const USUAL_FIRST: Duration = Duration::from_millis(500);
+const INITIAL_DELAY: Duration = Duration::from_millis(500);
 /// Who is answered within this time has not waited, and after the longest nobody waits any more.
-const USUAL_MIN: Duration = Duration::from_millis(20);
-const USUAL_MAX: Duration = Duration::from_secs(10);
+const MIN_DELAY: Duration = Duration::from_millis(20);
+const MAX_DELAY: Duration = Duration::from_secs(10);
 
 /// How long answers take, and how many requests may be made twice.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Hedge {
     /// About nineteen of twenty answers come within this time.
-    usual: Duration,
+    p95_latency: Duration,
     /// Grows by one with each request; one that is made twice takes [`SHARE`].
-    saved: i32,
+    budget: i32,
 }
 
 impl Default for Hedge {
     fn default() -> Self {
-        Self { usual: USUAL_FIRST, saved: 0 }
+        Self { p95_latency: INITIAL_DELAY, budget: 0 }
     }
 }
 
 impl Hedge {
     /// How long to wait for the answer to a request that is made now, before it is made again; `None` if it is not to
     /// be.
-    pub fn patience(&self) -> Option<Duration> {
-        (self.saved >= SHARE).then_some(self.usual)
+    pub fn delay(&self) -> Option<Duration> {
+        (self.budget >= REQUESTS_PER_HEDGE).then_some(self.p95_latency)
     }
 
     /// A request was answered after `took`; by then it had been made twice, if it `was_repeated`.
-    pub fn answered(&mut self, took: Duration, was_repeated: bool) {
+    pub fn on_response(&mut self, latency: Duration, was_hedged: bool) {
         // In balance when one of twenty takes longer.
-        let step = self.usual / 64;
-        let usual = if took > self.usual { self.usual + step * 19 } else { self.usual - step };
-        self.usual = usual.clamp(USUAL_MIN, USUAL_MAX);
-        self.saved = (self.saved + 1).min(AT_ONCE * SHARE);
-        if was_repeated {
-            self.saved -= SHARE;
+        let step = self.p95_latency / 64;
+        let p95_latency = if latency > self.p95_latency {
+            self.p95_latency + step * 19
+        } else {
+            self.p95_latency - step
+        };
+        self.p95_latency = p95_latency.clamp(MIN_DELAY, MAX_DELAY);
+        self.budget = (self.budget + 1).min(MAX_BURST * REQUESTS_PER_HEDGE);
+        if was_hedged {
+            self.budget -= REQUESTS_PER_HEDGE;
         }
     }
 }
@@ -53,35 +57,35 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_comes_to_know_how_long_answers_take() {
-        for slow in [100, 2000] {
+    fn delay_converges_to_the_95th_percentile() {
+        for max_latency_ms in [100, 2000] {
             let (mut hedge, mut late) = (Hedge::default(), 0);
             for number in 0..20_000u64 {
                 // Evenly spread up to the slowest one.
-                let took = Duration::from_millis(number * 7919 % slow);
-                late += u32::from(number >= 10_000 && Some(took) > hedge.patience());
-                hedge.answered(took, false);
+                let latency = Duration::from_millis(number * 7919 % max_latency_ms);
+                late += u32::from(number >= 10_000 && Some(latency) > hedge.delay());
+                hedge.on_response(latency, false);
             }
-            assert!((200..1000).contains(&late), "{late} of 10,000, up to {slow} ms");
+            assert!((200..1000).contains(&late), "{late} of 10,000, up to {max_latency_ms} ms");
         }
     }
 
     #[test]
-    fn few_requests_are_made_twice_however_slow_the_store_becomes() {
-        let (mut hedge, mut repeated) = (Hedge::default(), 0);
+    fn hedging_stays_within_its_budget_however_slow_the_store_is() {
+        let (mut hedge, mut hedged) = (Hedge::default(), 0);
         for _ in 0..1000 {
-            let again = hedge.patience().is_some();
-            repeated += u32::from(again);
-            hedge.answered(USUAL_MAX, again);
+            let is_hedged = hedge.delay().is_some();
+            hedged += u32::from(is_hedged);
+            hedge.on_response(MAX_DELAY, is_hedged);
         }
-        assert!((40..=50).contains(&repeated), "{repeated}");
-        (0..1000).for_each(|_| hedge.answered(Duration::ZERO, false));
-        assert_eq!(hedge.patience(), Some(USUAL_MIN));
-        let at_once = (0..100).take_while(|_| {
-            let again = hedge.patience().is_some();
-            hedge.answered(USUAL_MAX, again);
-            again
+        assert!((40..=50).contains(&hedged), "{hedged}");
+        (0..1000).for_each(|_| hedge.on_response(Duration::ZERO, false));
+        assert_eq!(hedge.delay(), Some(MIN_DELAY));
+        let burst = (0..100).take_while(|_| {
+            let is_hedged = hedge.delay().is_some();
+            hedge.on_response(MAX_DELAY, is_hedged);
+            is_hedged
         });
-        assert_eq!(at_once.count(), 10);
+        assert_eq!(burst.count(), 10);
     }
 }

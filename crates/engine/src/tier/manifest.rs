@@ -15,18 +15,18 @@
 use std::cmp::Reverse;
 
 use super::codec::{self, DecodeTierError};
-use super::{ObjectId, ObjectKind, ObjectName, Tier};
+use super::{ManifestPointer, ObjectId, ObjectKind, ObjectName};
 use crate::ids::{LeaderEpoch, Offset};
 use crate::log::Epochs;
 
 /// So many entries are gathered in one chunk.
-pub const CHUNK_LEN: usize = 1024;
+pub const SEGMENTS_PER_CHUNK: usize = 1024;
 /// So many objects are noted as gone, at most: further segments stay until some of them were removed.
-pub const GONE_MAX: usize = 8192;
+pub const MAX_PENDING_DELETIONS: usize = 8192;
 
 /// A segment in the bucket: its batches, and behind them what is noted of them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Stored {
+pub struct RemoteSegment {
     /// Its first offset.
     pub base: Offset,
     /// The offset after its last record.
@@ -40,12 +40,12 @@ pub struct Stored {
     /// Bytes of its batches, with which the object begins.
     pub log_bytes: u64,
     /// Bytes of the notes, with which it ends.
-    pub notes_bytes: u32,
+    pub index_bytes: u32,
     /// Checksum of the whole object.
     pub crc: u32,
 }
 
-impl Stored {
+impl RemoteSegment {
     /// What its object is called.
     pub fn name(&self) -> ObjectName {
         let Self { base, epoch, id, .. } = *self;
@@ -85,11 +85,11 @@ impl Chunk {
     ///
     /// # Errors
     /// When that is another one, or damaged.
-    pub fn read(&self, object: &[u8]) -> Result<Vec<Stored>, DecodeTierError> {
+    pub fn decode(&self, object: &[u8]) -> Result<Vec<RemoteSegment>, DecodeTierError> {
         let segments = codec::decode_chunk(object, self.crc)?;
-        let ends =
+        let range =
             segments.first().zip(segments.last()).map(|(first, last)| (first.base, last.end));
-        match ends == Some((self.base, self.end)) {
+        match range == Some((self.base, self.end)) {
             true => Ok(segments),
             false => Err(DecodeTierError::Invalid { field: "chunk" }),
         }
@@ -98,7 +98,7 @@ impl Chunk {
 
 /// An object that nothing names any more.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Gone {
+pub struct PendingDeletion {
     /// The object.
     pub name: ObjectName,
     /// Since when, in milliseconds since the Unix epoch.
@@ -107,14 +107,14 @@ pub struct Gone {
 
 /// Where something is that was looked for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Entry<'a> {
+pub enum ManifestEntry<'a> {
     /// In this segment.
-    Segment(&'a Stored),
+    Segment(&'a RemoteSegment),
     /// In a segment of this chunk, which is to be read.
     Chunk(&'a Chunk),
 }
 
-impl Entry<'_> {
+impl ManifestEntry<'_> {
     fn base(&self) -> Offset {
         match self {
             Self::Segment(segment) => segment.base,
@@ -147,13 +147,13 @@ impl Entry<'_> {
 
 /// Whether a manifest needs an object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Mention<'a> {
+pub enum Reference<'a> {
     /// It does, or notes it as gone.
-    Yes,
+    Direct,
     /// Only if this chunk has an entry for it.
-    In(&'a Chunk),
+    MaybeInChunk(&'a Chunk),
     /// It does not know it.
-    No,
+    Unreferenced,
 }
 
 /// All that is known of a partition's objects. Its leader changes a copy, writes that to the bucket, and has the quorum
@@ -161,15 +161,15 @@ pub enum Mention<'a> {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Manifest {
     /// What was the first chunk.
-    pub(super) front: Vec<Stored>,
+    pub(super) front: Vec<RemoteSegment>,
     pub(super) chunks: Vec<Chunk>,
-    pub(super) recent: Vec<Stored>,
+    pub(super) recent: Vec<RemoteSegment>,
     /// [`Tier::cleaned`].
-    pub(super) cleaned: Offset,
+    pub(super) cleaned_offset: Offset,
     /// Which leader wrote what, up to the end.
     pub(super) epochs: Epochs,
     /// Oldest first.
-    pub(super) gone: Vec<Gone>,
+    pub(super) pending_deletions: Vec<PendingDeletion>,
 }
 
 impl Manifest {
@@ -184,8 +184,8 @@ impl Manifest {
     }
 
     /// [`Tier::cleaned`].
-    pub fn cleaned(&self) -> Offset {
-        self.cleaned
+    pub fn cleaned_offset(&self) -> Offset {
+        self.cleaned_offset
     }
 
     /// Which leader wrote what, up to the end.
@@ -194,34 +194,34 @@ impl Manifest {
     }
 
     /// Where the record at `offset` is.
-    pub fn find(&self, offset: Offset) -> Option<Entry<'_>> {
-        let mut behind = self.entries().skip_while(|entry| entry.end() <= offset);
-        behind.next().filter(|entry| entry.base() <= offset)
+    pub fn find(&self, offset: Offset) -> Option<ManifestEntry<'_>> {
+        let mut later = self.entries().skip_while(|entry| entry.end() <= offset);
+        later.next().filter(|entry| entry.base() <= offset)
     }
 
     /// The first segment that may have a record at `from` or behind it that is so late. It may have none, if its
     /// records have no timestamps: look on behind it then.
-    pub fn find_time(&self, timestamp: i64, from: Offset) -> Option<Entry<'_>> {
+    pub fn find_by_timestamp(&self, timestamp: i64, from: Offset) -> Option<ManifestEntry<'_>> {
         self.entries().find(|entry| entry.end() > from && entry.newest_ms() >= timestamp)
     }
 
     /// All that there is, by the newest record: that first which may be the newest of all.
-    pub fn newest_first(&self) -> Vec<Entry<'_>> {
-        let mut all: Vec<Entry<'_>> = self.entries().collect();
-        all.sort_by_key(|entry| Reverse(entry.newest_ms()));
-        all
+    pub fn newest_first(&self) -> Vec<ManifestEntry<'_>> {
+        let mut entries: Vec<ManifestEntry<'_>> = self.entries().collect();
+        entries.sort_by_key(|entry| Reverse(entry.newest_ms()));
+        entries
     }
 
     /// Whether the object of this name is needed, or noted as gone. The manifest's own is not among those.
-    pub fn mentions(&self, name: &ObjectName) -> Mention<'_> {
+    pub fn reference_to(&self, name: &ObjectName) -> Reference<'_> {
         let is_chunk = self.chunks.iter().any(|chunk| chunk.name() == *name);
-        if is_chunk || self.gone.iter().any(|gone| gone.name == *name) {
-            return Mention::Yes;
+        if is_chunk || self.pending_deletions.iter().any(|deletion| deletion.name == *name) {
+            return Reference::Direct;
         }
         match self.find(name.base).filter(|_| name.kind == ObjectKind::Segment) {
-            Some(Entry::Segment(segment)) if segment.name() == *name => Mention::Yes,
-            Some(Entry::Chunk(chunk)) => Mention::In(chunk),
-            Some(Entry::Segment(_)) | None => Mention::No,
+            Some(ManifestEntry::Segment(segment)) if segment.name() == *name => Reference::Direct,
+            Some(ManifestEntry::Chunk(chunk)) => Reference::MaybeInChunk(chunk),
+            Some(ManifestEntry::Segment(_)) | None => Reference::Unreferenced,
         }
     }
 
@@ -229,27 +229,31 @@ impl Manifest {
     pub fn agrees_with(&self, epochs: &Epochs, start: Offset, end: Offset) -> bool {
         // An epoch seems to begin later in the copy of a log that starts in a gap, or that an older broker has compacted. But
         // one that has followed the same leader up to the end has all before it as that had (KIP-101).
-        let last = self.epochs.epoch_of(end - 1).filter(|_| self.end().is_some_and(|it| end <= it));
-        let begins_later =
+        let last_epoch =
+            self.epochs.epoch_of(end - 1).filter(|_| self.end().is_some_and(|it| end <= it));
+        let starts_later =
             |epoch| epochs.starts().iter().any(|it| it.epoch == epoch && it.start >= end);
-        if last.is_some_and(|last| epochs.epoch_of(end - 1) == Some(last) || begins_later(last)) {
+        if last_epoch.is_some_and(|last_epoch| {
+            epochs.epoch_of(end - 1) == Some(last_epoch) || starts_later(last_epoch)
+        }) {
             return true;
         }
-        let known = self.epochs.starts().first().map_or(end, |first| first.start);
-        let from = epochs.starts().first().map_or(end, |first| first.start).max(known).max(start);
-        let starts = self.epochs.starts().iter().chain(epochs.starts()).map(|one| one.start);
-        let mut turns = starts.chain([from]).filter(|turn| (from..end).contains(turn));
-        turns.all(|turn| self.epochs.epoch_of(turn) == epochs.epoch_of(turn))
+        let remote_start = self.epochs.starts().first().map_or(end, |first| first.start);
+        let from =
+            epochs.starts().first().map_or(end, |first| first.start).max(remote_start).max(start);
+        let starts = self.epochs.starts().iter().chain(epochs.starts()).map(|entry| entry.start);
+        let mut boundaries = starts.chain([from]).filter(|offset| (from..end).contains(offset));
+        boundaries.all(|offset| self.epochs.epoch_of(offset) == epochs.epoch_of(offset))
     }
 
     /// A segment was copied. `epochs` are those of the log that it is from, which may know less of what lies before.
     ///
     /// # Panics
     /// When it begins before the last one ends.
-    pub fn push(&mut self, segment: Stored, epochs: &Epochs) {
+    pub fn push(&mut self, segment: RemoteSegment, epochs: &Epochs) {
         let end = self.end().unwrap_or(0);
-        let follows = end <= segment.base && segment.base < segment.end;
-        assert!(follows, "segments follow one another: {segment:?}");
+        let is_in_order = end <= segment.base && segment.base < segment.end;
+        assert!(is_in_order, "segments follow one another: {segment:?}");
         self.recent.push(segment);
         let mut newer = epochs.clone();
         newer.truncate_start(end);
@@ -261,14 +265,18 @@ impl Manifest {
 
     /// Gathers the oldest of the recent segments, once there are [`CHUNK_LEN`]. Gives the object that has to be in the
     /// bucket before this manifest is.
-    pub fn gather(&mut self, epoch: LeaderEpoch, id: ObjectId) -> Option<(ObjectName, Vec<u8>)> {
-        if self.recent.len() < CHUNK_LEN {
+    pub fn pack_chunk(
+        &mut self,
+        epoch: LeaderEpoch,
+        id: ObjectId,
+    ) -> Option<(ObjectName, Vec<u8>)> {
+        if self.recent.len() < SEGMENTS_PER_CHUNK {
             return None;
         }
-        let segments: Vec<Stored> = self.recent.drain(..CHUNK_LEN).collect();
+        let segments: Vec<RemoteSegment> = self.recent.drain(..SEGMENTS_PER_CHUNK).collect();
         let (object, crc) = codec::encode_chunk(&segments);
         let newest_ms = segments.iter().map(|segment| segment.newest_ms).max();
-        let (first, last) = (segments[0], segments[CHUNK_LEN - 1]);
+        let (first, last) = (segments[0], segments[SEGMENTS_PER_CHUNK - 1]);
         let chunk = Chunk {
             base: first.base,
             end: last.end,
@@ -290,9 +298,13 @@ impl Manifest {
     ///
     /// # Panics
     /// When there is no chunk, or something lies before it.
-    pub fn open_first(&mut self, object: &[u8], now_ms: i64) -> Result<(), DecodeTierError> {
-        let front = self.chunks.first().expect("there is a chunk to be opened").read(object)?;
-        self.drop_first(now_ms);
+    pub fn expand_first_chunk(
+        &mut self,
+        object: &[u8],
+        now_ms: i64,
+    ) -> Result<(), DecodeTierError> {
+        let front = self.chunks.first().expect("there is a chunk to be opened").decode(object)?;
+        self.drop_first_chunk(now_ms);
         self.front = front;
         Ok(())
     }
@@ -301,10 +313,10 @@ impl Manifest {
     ///
     /// # Panics
     /// When there is no chunk, or something lies before it.
-    pub fn drop_first(&mut self, now_ms: i64) {
+    pub fn drop_first_chunk(&mut self, now_ms: i64) {
         assert!(self.front.is_empty(), "the first chunk is the oldest that there is");
         let chunk = self.chunks.remove(0);
-        self.note_gone(chunk.name(), now_ms);
+        self.schedule_deletion(chunk.name(), now_ms);
     }
 
     /// The chunk to be [opened](Self::open_last) next, before segments can be replaced.
@@ -319,11 +331,11 @@ impl Manifest {
     ///
     /// # Panics
     /// When there is no chunk.
-    pub fn open_last(&mut self, object: &[u8], now_ms: i64) -> Result<(), DecodeTierError> {
+    pub fn expand_last_chunk(&mut self, object: &[u8], now_ms: i64) -> Result<(), DecodeTierError> {
         let chunk = *self.last_chunk().expect("there is a chunk to be opened");
-        self.recent.splice(..0, chunk.read(object)?);
+        self.recent.splice(..0, chunk.decode(object)?);
         self.chunks.pop();
-        self.note_gone(chunk.name(), now_ms);
+        self.schedule_deletion(chunk.name(), now_ms);
         Ok(())
     }
 
@@ -332,82 +344,87 @@ impl Manifest {
     ///
     /// # Panics
     /// When no segments have these ends.
-    pub fn replace(&mut self, by: Stored, now_ms: i64) {
+    pub fn replace(&mut self, replacement: RemoteSegment, now_ms: i64) {
         if self.chunks.is_empty() {
             self.recent.splice(..0, self.front.drain(..));
         }
-        let from = self.recent.partition_point(|segment| segment.base < by.base);
-        let to = self.recent.partition_point(|segment| segment.end <= by.end);
+        let from = self.recent.partition_point(|segment| segment.base < replacement.base);
+        let to = self.recent.partition_point(|segment| segment.end <= replacement.end);
         let replaced = self.recent.get(from..to).unwrap_or_default();
-        let ends =
+        let range =
             replaced.first().zip(replaced.last()).map(|(first, last)| (first.base, last.end));
-        assert!(ends == Some((by.base, by.end)), "it spans all that it replaces: {by:?}");
-        let gone: Vec<Stored> = self.recent.splice(from..to, [by]).collect();
-        for segment in gone {
-            self.note_gone(segment.name(), now_ms);
+        assert!(
+            range == Some((replacement.base, replacement.end)),
+            "it spans all that it replaces: {replacement:?}"
+        );
+        let removed: Vec<RemoteSegment> = self.recent.splice(from..to, [replacement]).collect();
+        for segment in removed {
+            self.schedule_deletion(segment.name(), now_ms);
         }
     }
 
     /// A pass over all of it has ended, which knew the keys up to here.
-    pub fn clean_to(&mut self, to: Offset) {
-        self.cleaned = self.cleaned.max(to);
+    pub fn advance_cleaned_offset(&mut self, to: Offset) {
+        self.cleaned_offset = self.cleaned_offset.max(to);
     }
 
     /// Lets go of the segments that end at `to` or before it: as many as the journal has room for, and none of a chunk
     /// that was not [opened](Self::open_first).
     pub fn truncate_start(&mut self, to: Offset, now_ms: i64) {
-        let room = GONE_MAX.saturating_sub(self.gone.len());
-        let below = |segments: &[Stored]| segments.partition_point(|segment| segment.end <= to);
-        let count = below(&self.front).min(room);
-        let mut gone: Vec<Stored> = self.front.drain(..count).collect();
+        let capacity = MAX_PENDING_DELETIONS.saturating_sub(self.pending_deletions.len());
+        let count_below =
+            |segments: &[RemoteSegment]| segments.partition_point(|segment| segment.end <= to);
+        let count = count_below(&self.front).min(capacity);
+        let mut removed: Vec<RemoteSegment> = self.front.drain(..count).collect();
         if self.front.is_empty() && self.chunks.is_empty() {
-            let count = below(&self.recent).min(room - count);
-            gone.extend(self.recent.drain(..count));
+            let count = count_below(&self.recent).min(capacity - count);
+            removed.extend(self.recent.drain(..count));
         }
-        for segment in gone {
-            self.note_gone(segment.name(), now_ms);
+        for segment in removed {
+            self.schedule_deletion(segment.name(), now_ms);
         }
         self.epochs.truncate_start(to);
     }
 
     /// This manifest is about to replace the one that `old` points to.
-    pub fn replaces(&mut self, old: &Tier, now_ms: i64) {
-        for gone in &mut self.gone {
+    pub fn supersede(&mut self, old: &ManifestPointer, now_ms: i64) {
+        for deletion in &mut self.pending_deletions {
             // A clock that was ahead must not hold up all that is noted behind.
-            gone.since_ms = gone.since_ms.min(now_ms);
+            deletion.since_ms = deletion.since_ms.min(now_ms);
         }
-        self.note_gone(old.name(), now_ms);
+        self.schedule_deletion(old.name(), now_ms);
     }
 
     /// The objects that nobody can be reading any more. Once they are removed, [`Self::forget`] them.
-    pub fn removable(&self, grace_ms: i64, now_ms: i64) -> &[Gone] {
-        let is_over = |gone: &&Gone| now_ms.saturating_sub(gone.since_ms) >= grace_ms;
-        let count = self.gone.iter().take_while(is_over).count();
-        &self.gone[..count]
+    pub fn due_deletions(&self, grace_ms: i64, now_ms: i64) -> &[PendingDeletion] {
+        let is_due =
+            |deletion: &&PendingDeletion| now_ms.saturating_sub(deletion.since_ms) >= grace_ms;
+        let count = self.pending_deletions.iter().take_while(is_due).count();
+        &self.pending_deletions[..count]
     }
 
     /// The first `count` objects of the journal were removed.
-    pub fn forget(&mut self, count: usize) {
-        self.gone.drain(..count);
+    pub fn complete_deletions(&mut self, count: usize) {
+        self.pending_deletions.drain(..count);
     }
 
     /// The segments whose entries are the oldest here, if they are.
-    pub(super) fn oldest(&self) -> &[Stored] {
+    pub(super) fn oldest_segments(&self) -> &[RemoteSegment] {
         let has_older = !self.front.is_empty() || !self.chunks.is_empty();
         if has_older { &self.front } else { &self.recent }
     }
 
     /// Without room it is an orphan, as if a broker had died: found by who lists the bucket.
-    fn note_gone(&mut self, name: ObjectName, since_ms: i64) {
-        if self.gone.len() < GONE_MAX {
-            self.gone.push(Gone { name, since_ms });
+    fn schedule_deletion(&mut self, name: ObjectName, since_ms: i64) {
+        if self.pending_deletions.len() < MAX_PENDING_DELETIONS {
+            self.pending_deletions.push(PendingDeletion { name, since_ms });
         }
     }
 
-    fn entries(&self) -> impl DoubleEndedIterator<Item = Entry<'_>> {
+    fn entries(&self) -> impl DoubleEndedIterator<Item = ManifestEntry<'_>> {
         let (front, recent) = (self.front.iter(), self.recent.iter());
-        let chunks = self.chunks.iter().map(Entry::Chunk);
-        front.map(Entry::Segment).chain(chunks).chain(recent.map(Entry::Segment))
+        let chunks = self.chunks.iter().map(ManifestEntry::Chunk);
+        front.map(ManifestEntry::Segment).chain(chunks).chain(recent.map(ManifestEntry::Segment))
     }
 }
 

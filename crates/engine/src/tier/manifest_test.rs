@@ -4,189 +4,202 @@ use std::collections::BTreeMap;
 
 use proptest::prelude::*;
 
-use super::{CHUNK_LEN, Chunk, Entry, Manifest, Mention, Stored};
+use super::{Chunk, Manifest, ManifestEntry, Reference, RemoteSegment, SEGMENTS_PER_CHUNK};
 use crate::ids::{LeaderEpoch, Offset};
 use crate::log::Epochs;
-use crate::tier::{DecodeTierError, ObjectId, ObjectKind, ObjectName, Tier};
+use crate::tier::{DecodeTierError, ManifestPointer, ObjectId, ObjectKind, ObjectName};
 
 /// A bucket with the chunks of one manifest, and all segments that should be found by it.
 #[derive(Default)]
 struct Model {
     manifest: Manifest,
     epochs: Epochs,
-    segments: Vec<Stored>,
+    segments: Vec<RemoteSegment>,
     objects: BTreeMap<ObjectName, Vec<u8>>,
-    made: u128,
+    last_id: u128,
     end: Offset,
-    gone: Vec<ObjectName>,
+    pending_deletions: Vec<ObjectName>,
 }
 
 /// What happens to a manifest.
 #[derive(Clone, Debug)]
 enum Event {
     /// So many segments of so many records are copied.
-    Copy { count: usize, records: i64, timestamps: Vec<i64> },
+    Upload { count: usize, records: i64, timestamps: Vec<i64> },
     /// Another leader copies from now on, and so many offsets are left out: they were too old.
-    Elect { skips: i64 },
+    Elect { skipped: i64 },
     /// This part of the segments, of a thousand, goes.
-    Expire { part: usize },
+    Expire { per_mille: usize },
     /// All that is to be removed was.
-    Collect,
+    CompleteDeletions,
 }
 
 fn event() -> impl Strategy<Value = Event> {
     let timestamps = prop::collection::vec(0..1000i64, 1..5);
     prop_oneof![
         4 => (1..600usize, 1..20i64, timestamps).prop_map(|(count, records, timestamps)| {
-            Event::Copy { count, records, timestamps }
+            Event::Upload { count, records, timestamps }
         }),
-        1 => (0..3i64).prop_map(|skips| Event::Elect { skips }),
-        2 => (0..1100usize).prop_map(|part| Event::Expire { part }),
-        1 => Just(Event::Collect),
+        1 => (0..3i64).prop_map(|skipped| Event::Elect { skipped }),
+        2 => (0..1100usize).prop_map(|per_mille| Event::Expire { per_mille }),
+        1 => Just(Event::CompleteDeletions),
     ]
 }
 
 impl Model {
     fn id(&mut self) -> ObjectId {
-        self.made += 1;
-        ObjectId(self.made)
+        self.last_id += 1;
+        ObjectId(self.last_id)
     }
 
     fn epoch(&self) -> LeaderEpoch {
         self.epochs.latest().map_or(LeaderEpoch(0), |latest| latest.epoch)
     }
 
-    fn happen(&mut self, event: Event) {
+    fn apply(&mut self, event: Event) {
         match event {
-            Event::Copy { count, records, timestamps } => {
+            Event::Upload { count, records, timestamps } => {
                 for index in 0..count {
-                    self.copy(records, timestamps[index % timestamps.len()]);
+                    self.upload(records, timestamps[index % timestamps.len()]);
                 }
             }
-            Event::Elect { skips } => {
-                self.end += skips;
+            Event::Elect { skipped } => {
+                self.end += skipped;
                 self.epochs.assign(LeaderEpoch(self.epoch().0 + 1), self.end);
             }
-            Event::Expire { part } => {
-                let count = (self.segments.len() * part / 1000).min(self.segments.len());
+            Event::Expire { per_mille } => {
+                let count = (self.segments.len() * per_mille / 1000).min(self.segments.len());
                 let Some(last) = count.checked_sub(1).map(|last| self.segments[last]) else {
                     return;
                 };
-                self.gone.extend(self.segments.drain(..count).map(|one| one.name()));
+                self.pending_deletions
+                    .extend(self.segments.drain(..count).map(|segment| segment.name()));
                 self.expire(last.end);
             }
-            Event::Collect => {
-                let gone = self.manifest.removable(5, 6).len();
-                self.manifest.forget(gone);
-                self.gone.clear();
+            Event::CompleteDeletions => {
+                let due = self.manifest.due_deletions(5, 6).len();
+                self.manifest.complete_deletions(due);
+                self.pending_deletions.clear();
             }
         }
     }
 
-    fn copy(&mut self, records: i64, newest_ms: i64) {
+    fn upload(&mut self, records: i64, newest_ms: i64) {
         let base = self.end;
         self.end += records;
-        let stored = Stored {
+        let segment = RemoteSegment {
             base,
             end: self.end,
             epoch: self.epoch(),
             id: self.id(),
             newest_ms,
             log_bytes: records.unsigned_abs(),
-            notes_bytes: 1,
+            index_bytes: 1,
             crc: 2,
         };
-        self.segments.push(stored);
-        self.manifest.push(stored, &self.epochs);
+        self.segments.push(segment);
+        self.manifest.push(segment, &self.epochs);
         let (epoch, id) = (self.epoch(), self.id());
-        self.objects.extend(self.manifest.gather(epoch, id));
+        self.objects.extend(self.manifest.pack_chunk(epoch, id));
     }
 
     fn expire(&mut self, to: Offset) {
         loop {
             self.manifest.truncate_start(to, 1);
             let first = self.manifest.entries().next();
-            let Some(Entry::Chunk(chunk)) = first.filter(|first| first.base() < to) else { break };
+            let Some(ManifestEntry::Chunk(chunk)) = first.filter(|first| first.base() < to) else {
+                break;
+            };
             let name = chunk.name();
-            self.manifest.open_first(&self.objects[&name], 1).unwrap();
-            self.gone.push(name);
+            self.manifest.expand_first_chunk(&self.objects[&name], 1).unwrap();
+            self.pending_deletions.push(name);
         }
     }
 
     /// The segment that a reader comes to.
-    fn opened(&self, found: Option<Entry<'_>>, is: impl Fn(&Stored) -> bool) -> Option<Stored> {
+    fn resolve(
+        &self,
+        found: Option<ManifestEntry<'_>>,
+        predicate: impl Fn(&RemoteSegment) -> bool,
+    ) -> Option<RemoteSegment> {
         match found? {
-            Entry::Segment(segment) => Some(*segment),
-            Entry::Chunk(chunk) => {
-                let all = chunk.read(&self.objects[&chunk.name()]).unwrap();
-                all.into_iter().find(is)
+            ManifestEntry::Segment(segment) => Some(*segment),
+            ManifestEntry::Chunk(chunk) => {
+                let all = chunk.decode(&self.objects[&chunk.name()]).unwrap();
+                all.into_iter().find(predicate)
             }
         }
     }
 
     fn check(&self, offset: Offset, timestamp: i64) {
-        let holds = |one: &Stored| (one.base..one.end).contains(&offset);
-        let found = self.opened(self.manifest.find(offset), holds);
-        assert_eq!(found, self.segments.iter().copied().find(holds));
-        let is_late = |one: &Stored| one.end > offset && one.newest_ms >= timestamp;
-        let found = self.manifest.find_time(timestamp, offset);
-        let expected = self.segments.iter().copied().find(is_late);
-        match self.opened(found, is_late) {
+        let contains_offset =
+            |segment: &RemoteSegment| (segment.base..segment.end).contains(&offset);
+        let found = self.resolve(self.manifest.find(offset), contains_offset);
+        assert_eq!(found, self.segments.iter().copied().find(contains_offset));
+        let matches_time =
+            |segment: &RemoteSegment| segment.end > offset && segment.newest_ms >= timestamp;
+        let found = self.manifest.find_by_timestamp(timestamp, offset);
+        let expected = self.segments.iter().copied().find(matches_time);
+        match self.resolve(found, matches_time) {
             // What is late in a chunk may lie before the offset: whoever looks goes on behind it.
             None if found.is_some() => {}
-            opened => assert_eq!(opened, expected),
+            resolved => assert_eq!(resolved, expected),
         }
         assert_eq!(self.manifest.end(), self.segments.last().map(|last| last.end));
-        let newest = self.manifest.newest_first().first().map(Entry::newest_ms);
-        assert_eq!(newest, self.segments.iter().map(|one| one.newest_ms).max());
-        let bytes: u64 = self.segments.iter().map(|one| one.log_bytes).sum();
+        let newest = self.manifest.newest_first().first().map(ManifestEntry::newest_ms);
+        assert_eq!(newest, self.segments.iter().map(|segment| segment.newest_ms).max());
+        let bytes: u64 = self.segments.iter().map(|segment| segment.log_bytes).sum();
         assert_eq!(self.manifest.log_bytes(), bytes);
-        assert!(self.manifest.recent.len() < CHUNK_LEN);
-        let gone: Vec<ObjectName> =
-            self.manifest.removable(0, 1).iter().map(|gone| gone.name).collect();
+        assert!(self.manifest.recent.len() < SEGMENTS_PER_CHUNK);
+        let due: Vec<ObjectName> =
+            self.manifest.due_deletions(0, 1).iter().map(|due| due.name).collect();
         let sorted = |mut names: Vec<ObjectName>| {
             names.sort_unstable();
             names
         };
-        assert_eq!(sorted(gone), sorted(self.gone.clone()));
+        assert_eq!(sorted(due), sorted(self.pending_deletions.clone()));
     }
 }
 
 /// Whether a manifest needs an object, or notes it as gone.
-fn is_known(model: &Model, name: &ObjectName) -> bool {
-    match model.manifest.mentions(name) {
-        Mention::Yes => true,
-        Mention::No => false,
-        Mention::In(chunk) => {
-            let entries = chunk.read(&model.objects[&chunk.name()]).unwrap();
+fn is_referenced(model: &Model, name: &ObjectName) -> bool {
+    match model.manifest.reference_to(name) {
+        Reference::Direct => true,
+        Reference::Unreferenced => false,
+        Reference::MaybeInChunk(chunk) => {
+            let entries = chunk.decode(&model.objects[&chunk.name()]).unwrap();
             entries.iter().any(|entry| entry.name() == *name)
         }
     }
 }
 
 #[test]
-fn objects_that_it_does_not_know_are_orphans() {
+fn unreferenced_objects_are_orphans() {
     let mut model = Model::default();
-    model.happen(Event::Copy { count: 2 * CHUNK_LEN + 9, records: 3, timestamps: vec![1] });
+    model.apply(Event::Upload {
+        count: 2 * SEGMENTS_PER_CHUNK + 9,
+        records: 3,
+        timestamps: vec![1],
+    });
     let all = model.segments.clone();
-    model.happen(Event::Expire { part: 300 });
-    for stored in &all {
-        let name = stored.name();
-        assert!(is_known(&model, &name), "{name}");
+    model.apply(Event::Expire { per_mille: 300 });
+    for segment in &all {
+        let name = segment.name();
+        assert!(is_referenced(&model, &name), "{name}");
         // Another leader had tried to copy the same.
         let other = ObjectName { id: ObjectId(u128::MAX), ..name };
-        assert!(!is_known(&model, &other));
+        assert!(!is_referenced(&model, &other));
     }
     for name in model.objects.keys() {
-        assert!(is_known(&model, name), "{name}");
+        assert!(is_referenced(&model, name), "{name}");
     }
-    model.happen(Event::Collect);
-    assert!(!is_known(&model, &all[0].name()));
-    assert!(!is_known(&model, &tier(0).name()), "it does not name itself");
+    model.apply(Event::CompleteDeletions);
+    assert!(!is_referenced(&model, &all[0].name()));
+    assert!(!is_referenced(&model, &pointer_with_crc(0).name()), "it does not name itself");
 }
 
 #[test]
-fn a_log_agrees_if_the_same_leaders_wrote_the_same_offsets() {
+fn log_agrees_if_the_same_epochs_cover_the_same_offsets() {
     let epochs = |starts: &[(i32, Offset)]| {
         let mut epochs = Epochs::default();
         for (epoch, start) in starts {
@@ -211,8 +224,16 @@ fn a_log_agrees_if_the_same_leaders_wrote_the_same_offsets() {
 
     // Seed 6513 of the storm: a follower had copied a compacted log, without the first records of an epoch.
     let (epoch, id) = (LeaderEpoch(5), ObjectId(1));
-    let segment =
-        Stored { base: 10, end: 80, epoch, id, newest_ms: 0, log_bytes: 1, notes_bytes: 1, crc: 0 };
+    let segment = RemoteSegment {
+        base: 10,
+        end: 80,
+        epoch,
+        id,
+        newest_ms: 0,
+        log_bytes: 1,
+        index_bytes: 1,
+        crc: 0,
+    };
     let mut manifest = Manifest::default();
     manifest.push(segment, &epochs(&[(1, 10), (2, 30), (3, 50)]));
     let agrees = |starts: &[(i32, Offset)]| manifest.agrees_with(&epochs(starts), 0, 80);
@@ -223,91 +244,91 @@ fn a_log_agrees_if_the_same_leaders_wrote_the_same_offsets() {
     assert!(!agrees(&[(1, 10), (2, 30), (3, 50), (4, 70)]));
 }
 
-fn tier(crc: u32) -> Tier {
+fn pointer_with_crc(crc: u32) -> ManifestPointer {
     let (epoch, manifest) = (LeaderEpoch(0), ObjectId(9));
-    Tier { start: 0, end: 0, cleaned: 0, generation: 1, epoch, manifest, crc }
+    ManifestPointer { start: 0, end: 0, cleaned_offset: 0, generation: 1, epoch, manifest, crc }
 }
 
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(48))]
 
     #[test]
-    fn what_was_copied_is_found_until_it_goes(
+    fn uploaded_segments_are_found_until_they_expire(
         events in prop::collection::vec(event(), 0..12),
-        asks in prop::collection::vec((0..60_000i64, 0..1000i64), 1..8),
+        lookups in prop::collection::vec((0..60_000i64, 0..1000i64), 1..8),
     ) {
         let mut model = Model::default();
         for event in events {
-            model.happen(event);
-            for (offset, timestamp) in &asks {
+            model.apply(event);
+            for (offset, timestamp) in &lookups {
                 model.check(*offset, *timestamp);
             }
             let (object, crc) = model.manifest.encode();
-            let read = tier(crc).read(&object);
-            prop_assert_eq!(read.as_ref(), Ok(&model.manifest));
-            prop_assert_eq!(Manifest::found(&object), read);
+            let decoded = pointer_with_crc(crc).decode_manifest(&object);
+            prop_assert_eq!(decoded.as_ref(), Ok(&model.manifest));
+            prop_assert_eq!(Manifest::decode(&object), decoded);
         }
     }
 
     #[test]
-    fn hostile_bytes_cost_an_error_at_most(
+    fn corrupt_bytes_never_panic(
         events in prop::collection::vec(event(), 0..4),
-        at: prop::sample::Index,
+        position: prop::sample::Index,
         bytes in prop::collection::vec(any::<u8>(), 1..9),
         noise in prop::collection::vec(any::<u8>(), 0..200),
     ) {
         let mut model = Model::default();
-        events.into_iter().for_each(|event| model.happen(event));
+        events.into_iter().for_each(|event| model.apply(event));
         let (object, crc) = model.manifest.encode();
-        let at = at.index(object.len());
-        prop_assert!(tier(crc).read(&object[..at]).is_err());
-        prop_assert_eq!(tier(crc ^ 1).read(&object), Err(DecodeTierError::Checksum));
+        let position = position.index(object.len());
+        prop_assert!(pointer_with_crc(crc).decode_manifest(&object[..position]).is_err());
+        prop_assert_eq!(pointer_with_crc(crc ^ 1).decode_manifest(&object), Err(DecodeTierError::Checksum));
         // Somebody who knows how to make a checksum.
-        let forged = |mut object: Vec<u8>| {
+        let check_forged = |mut object: Vec<u8>| {
 object[4..6].copy_from_slice(&[0, 1]);
 let crc = wire::record::batch::crc32c(&object[4..]);
 object[..4].copy_from_slice(&crc.to_be_bytes());
-            let read = tier(crc).read(&object);
-assert_ne!(read, Err(DecodeTierError::Checksum));
-            if let Ok(manifest) = &read {
+            let decoded = pointer_with_crc(crc).decode_manifest(&object);
+assert_ne!(decoded, Err(DecodeTierError::Checksum));
+            if let Ok(manifest) = &decoded {
                 // Whatever it says can be worked with.
                 let _ = (manifest.end(), manifest.log_bytes(), manifest.find(5));
                 assert_eq!(manifest.encode().0, object);
             }
             let chunk = Chunk { crc, ..any_chunk() };
-            let _ = chunk.read(&object);
+            let _ = chunk.decode(&object);
         };
         let mut changed = object;
-        changed.splice(at..(at + bytes.len()).min(changed.len()), bytes);
+        changed.splice(position..(position + bytes.len()).min(changed.len()), bytes);
         changed.resize(changed.len().max(6), 0);
-        forged(changed);
-        forged([vec![0; 6], noise].concat());
+        check_forged(changed);
+        check_forged([vec![0; 6], noise].concat());
     }
 }
 
 #[test]
-fn what_is_known_of_leaders_stays_though_a_later_log_does_not_know_it() {
-    let copy = || Event::Copy { count: 1, records: 10, timestamps: vec![1] };
+fn epochs_are_kept_even_if_a_later_log_lacks_them() {
+    let upload = || Event::Upload { count: 1, records: 10, timestamps: vec![1] };
     let mut model = Model::default();
     for _ in 0..2 {
-        model.happen(Event::Elect { skips: 0 });
-        model.happen(copy());
+        model.apply(Event::Elect { skipped: 0 });
+        model.apply(upload());
     }
     model.epochs = Epochs::default();
     model.epochs.assign(LeaderEpoch(3), 20);
-    model.happen(copy());
+    model.apply(upload());
     let starts = model.manifest.epochs().starts().iter().map(|it| (it.epoch.0, it.start));
     assert_eq!(starts.collect::<Vec<_>>(), [(1, 0), (2, 10), (3, 20)]);
 }
 
 #[test]
-fn a_clock_that_was_ahead_keeps_nothing_in_the_bucket() {
+fn clock_that_was_ahead_does_not_block_deletions() {
     let mut manifest = Manifest::default();
     for now_ms in [3_600_000, 0, 10] {
-        manifest.replaces(&tier(0), now_ms);
+        manifest.supersede(&pointer_with_crc(0), now_ms);
     }
-    assert_eq!(manifest.removable(60, 59).len(), 0);
-    assert_eq!(manifest.removable(60, 60).len(), 2);
+    assert_eq!(manifest.due_deletions(60, 59).len(), 0);
+    assert_eq!(manifest.due_deletions(60, 60).len(), 2);
 }
 
 fn any_chunk() -> Chunk {
@@ -316,85 +337,88 @@ fn any_chunk() -> Chunk {
 }
 
 #[test]
-fn a_length_that_is_not_there_allocates_nothing() {
-    let (object, crc) = sealed(&[&[0, 1][..], &[0; 8], &[0xff; 4], &[0]].concat());
-    assert_eq!(tier(crc).read(&object), Err(DecodeTierError::Short { field: "epochs" }));
+fn oversized_length_is_rejected_before_allocating() {
+    let (object, crc) = with_checksum(&[&[0, 1][..], &[0; 8], &[0xff; 4], &[0]].concat());
+    assert_eq!(
+        pointer_with_crc(crc).decode_manifest(&object),
+        Err(DecodeTierError::Truncated { field: "epochs" })
+    );
 }
 
 #[test]
-fn a_newer_version_is_told_from_rot() {
-    let (newer, crc) = sealed(&[0, 2, 9]);
-    assert_eq!(tier(crc).read(&newer), Err(DecodeTierError::Version(2)));
-    assert_eq!(Manifest::found(&newer), Err(DecodeTierError::Version(2)));
-    let (mut rotten, crc) = Manifest::default().encode();
-    rotten[5] ^= 2;
-    assert_eq!(tier(crc).read(&rotten), Err(DecodeTierError::Checksum));
-    assert_eq!(Manifest::found(b"not what was written"), Err(DecodeTierError::Checksum));
+fn newer_version_is_distinguished_from_corruption() {
+    let (newer, crc) = with_checksum(&[0, 2, 9]);
+    assert_eq!(pointer_with_crc(crc).decode_manifest(&newer), Err(DecodeTierError::Version(2)));
+    assert_eq!(Manifest::decode(&newer), Err(DecodeTierError::Version(2)));
+    let (mut corrupt, crc) = Manifest::default().encode();
+    corrupt[5] ^= 2;
+    assert_eq!(pointer_with_crc(crc).decode_manifest(&corrupt), Err(DecodeTierError::Checksum));
+    assert_eq!(Manifest::decode(b"not what was written"), Err(DecodeTierError::Checksum));
 }
 
-fn sealed(content: &[u8]) -> (Vec<u8>, u32) {
+fn with_checksum(content: &[u8]) -> (Vec<u8>, u32) {
     let crc = wire::record::batch::crc32c(content);
     ([&crc.to_be_bytes()[..], content].concat(), crc)
 }
 
 #[test]
-fn a_segment_that_no_log_can_have_is_refused() {
-    let good = Stored {
+fn segment_with_impossible_sizes_is_rejected() {
+    let good = RemoteSegment {
         base: 7,
         end: 9,
         epoch: LeaderEpoch(3),
         id: ObjectId(1),
         newest_ms: 0,
         log_bytes: 100,
-        notes_bytes: 10,
+        index_bytes: 10,
         crc: 0,
     };
-    let read = |stored: Stored| {
+    let round_trip = |segment: RemoteSegment| {
         let mut manifest = Manifest::default();
-        manifest.push(stored, &Epochs::default());
+        manifest.push(segment, &Epochs::default());
         let (object, crc) = manifest.encode();
-        tier(crc).read(&object).map(drop)
+        pointer_with_crc(crc).decode_manifest(&object).map(drop)
     };
-    assert_eq!(read(good), Ok(()));
+    assert_eq!(round_trip(good), Ok(()));
     for bad in [
-        Stored { end: 8 + (1 << 31), ..good },
-        Stored { log_bytes: u64::MAX, ..good },
-        Stored { notes_bytes: u32::MAX, ..good },
+        RemoteSegment { end: 8 + (1 << 31), ..good },
+        RemoteSegment { log_bytes: u64::MAX, ..good },
+        RemoteSegment { index_bytes: u32::MAX, ..good },
     ] {
-        assert_eq!(read(bad), Err(DecodeTierError::Invalid { field: "segment" }), "{bad:?}");
+        assert_eq!(round_trip(bad), Err(DecodeTierError::Invalid { field: "segment" }), "{bad:?}");
     }
 }
 
 #[test]
-fn a_lost_chunk_goes_with_all_that_it_knew() {
+fn lost_chunk_is_dropped_with_all_its_segments() {
     let mut model = Model::default();
-    model.happen(Event::Copy { count: CHUNK_LEN + 1, records: 1, timestamps: vec![1] });
+    model.apply(Event::Upload { count: SEGMENTS_PER_CHUNK + 1, records: 1, timestamps: vec![1] });
     let (segment, chunk) = (model.segments[0].name(), model.manifest.chunks[0].name());
-    model.manifest.drop_first(7);
-    assert_eq!(model.manifest.mentions(&segment), Mention::No);
-    assert_eq!(model.manifest.mentions(&chunk), Mention::Yes, "it is to be removed");
+    model.manifest.drop_first_chunk(7);
+    assert_eq!(model.manifest.reference_to(&segment), Reference::Unreferenced);
+    assert_eq!(model.manifest.reference_to(&chunk), Reference::Direct, "it is to be removed");
     assert_eq!(model.manifest.log_bytes(), 1);
 }
 
 #[test]
-fn the_bytes_of_a_manifest_stay_what_they_are() {
+fn manifest_encoding_is_stable() {
     let mut manifest = Manifest::default();
     let mut epochs = Epochs::default();
     epochs.assign(LeaderEpoch(3), 7);
     epochs.assign(LeaderEpoch(4), 20);
-    let stored = Stored {
+    let segment = RemoteSegment {
         base: 7,
         end: 9,
         epoch: LeaderEpoch(3),
         id: ObjectId(1 << 120),
         newest_ms: -1,
         log_bytes: 100,
-        notes_bytes: 10,
+        index_bytes: 10,
         crc: 0xaabb_ccdd,
     };
-    manifest.push(stored, &epochs);
-    manifest.replaces(&tier(0), 5);
-    manifest.clean_to(8);
+    manifest.push(segment, &epochs);
+    manifest.supersede(&pointer_with_crc(0), 5);
+    manifest.advance_cleaned_offset(8);
     let (object, crc) = manifest.encode();
     let mut expected = crc.to_be_bytes().to_vec();
     expected.extend([0, 1]);
@@ -407,48 +431,52 @@ fn the_bytes_of_a_manifest_stay_what_they_are() {
     expected.push(2);
     expected.extend(numbers(&[0, 5]));
     assert_eq!(object, expected);
-    assert_eq!(tier(0).name().kind, ObjectKind::Manifest);
+    assert_eq!(pointer_with_crc(0).name().kind, ObjectKind::Manifest);
 }
 
 #[test]
-fn what_is_left_of_segments_takes_their_place() {
+fn replacement_takes_the_place_of_the_segments_it_spans() {
     let mut model = Model::default();
-    model.happen(Event::Copy { count: CHUNK_LEN + 3, records: 1, timestamps: vec![1] });
-    model.happen(Event::Expire { part: 1 });
+    model.apply(Event::Upload { count: SEGMENTS_PER_CHUNK + 3, records: 1, timestamps: vec![1] });
+    model.apply(Event::Expire { per_mille: 1 });
     assert_eq!(model.manifest.chunks.len(), 0, "it was opened for that");
-    let by = |manifest: &Manifest, from: usize, to: usize| {
-        let all: Vec<Stored> = manifest.front.iter().chain(&manifest.recent).copied().collect();
-        Stored { end: all[to].end, id: ObjectId(u128::MAX), ..all[from] }
+    let merged = |manifest: &Manifest, from: usize, to: usize| {
+        let all: Vec<RemoteSegment> =
+            manifest.front.iter().chain(&manifest.recent).copied().collect();
+        RemoteSegment { end: all[to].end, id: ObjectId(u128::MAX), ..all[from] }
     };
     let before = model.manifest.log_bytes();
-    let across = by(&model.manifest, CHUNK_LEN - 3, CHUNK_LEN + 1);
-    model.manifest.replace(across, 5);
-    assert_eq!(model.manifest.find(across.end - 1), Some(Entry::Segment(&across)));
+    let replacement = merged(&model.manifest, SEGMENTS_PER_CHUNK - 3, SEGMENTS_PER_CHUNK + 1);
+    model.manifest.replace(replacement, 5);
+    assert_eq!(
+        model.manifest.find(replacement.end - 1),
+        Some(ManifestEntry::Segment(&replacement))
+    );
     assert!(model.manifest.log_bytes() < before);
-    let gone = model.manifest.removable(0, 5).iter().filter(|it| it.since_ms == 5);
-    assert_eq!(gone.count(), 5, "who reads them has time to end");
-    assert!(model.manifest.find(across.base - 1).is_some());
+    let due = model.manifest.due_deletions(0, 5).iter().filter(|it| it.since_ms == 5);
+    assert_eq!(due.count(), 5, "who reads them has time to end");
+    assert!(model.manifest.find(replacement.base - 1).is_some());
     let chunks = model.manifest.chunks.len();
-    model.happen(Event::Copy { count: CHUNK_LEN, records: 1, timestamps: vec![1] });
+    model.apply(Event::Upload { count: SEGMENTS_PER_CHUNK, records: 1, timestamps: vec![1] });
     assert!(model.manifest.chunks.len() > chunks);
     while let Some(chunk) = model.manifest.last_chunk() {
         let object = model.objects[&chunk.name()].clone();
-        model.manifest.open_last(&object, 6).unwrap();
+        model.manifest.expand_last_chunk(&object, 6).unwrap();
     }
-    assert_eq!(model.manifest.find(across.base), Some(Entry::Segment(&across)));
+    assert_eq!(model.manifest.find(replacement.base), Some(ManifestEntry::Segment(&replacement)));
 }
 
 #[test]
-fn only_the_object_that_is_meant_is_a_chunk() {
+fn chunk_decodes_only_its_own_object() {
     let mut model = Model::default();
-    model.happen(Event::Copy { count: 2 * CHUNK_LEN, records: 1, timestamps: vec![1] });
+    model.apply(Event::Upload { count: 2 * SEGMENTS_PER_CHUNK, records: 1, timestamps: vec![1] });
     let [first, second] = model.manifest.chunks[..] else { panic!("there are two") };
     let objects = [first, second].map(|chunk| model.objects[&chunk.name()].clone());
-    assert_eq!(first.read(&objects[0]).map(|all| all.len()), Ok(CHUNK_LEN));
-    assert_eq!(first.read(&objects[1]), Err(DecodeTierError::Checksum));
+    assert_eq!(first.decode(&objects[0]).map(|all| all.len()), Ok(SEGMENTS_PER_CHUNK));
+    assert_eq!(first.decode(&objects[1]), Err(DecodeTierError::Checksum));
     let swapped = Chunk { crc: second.crc, ..first };
-    assert_eq!(swapped.read(&objects[1]), Err(DecodeTierError::Invalid { field: "chunk" }));
+    assert_eq!(swapped.decode(&objects[1]), Err(DecodeTierError::Invalid { field: "chunk" }));
     let before = model.manifest.clone();
-    assert!(model.manifest.open_first(&objects[1], 0).is_err());
+    assert!(model.manifest.expand_first_chunk(&objects[1], 0).is_err());
     assert_eq!(model.manifest, before);
 }

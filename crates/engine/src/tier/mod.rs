@@ -30,21 +30,21 @@ pub mod manifest;
 pub mod plan;
 
 pub use codec::DecodeTierError;
-pub use health::Health;
+pub use health::BucketHealth;
 pub use hedge::Hedge;
-pub use manifest::{Chunk, Entry, Gone, Manifest, Mention, Stored};
-pub use plan::{Expired, NextCopy, next_copy, overdue_ms};
+pub use manifest::{Chunk, Manifest, ManifestEntry, PendingDeletion, Reference, RemoteSegment};
+pub use plan::{NextUpload, RetentionAction, next_upload, overdue_ms};
 
 /// What the quorum holds of a partition whose old segments are in the bucket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct Tier {
+pub struct ManifestPointer {
     /// The log starts here, or later where its leader has not said so yet.
     pub start: Offset,
     /// All below is in the bucket, or was.
     pub end: Offset,
     /// Of a compacted topic: what covers an older record there with its key, or a transaction there, lies here or behind.
     /// Until a tombstone lies before it, no disk lets go of that.
-    pub cleaned: Offset,
+    pub cleaned_offset: Offset,
     /// Counts the changes, from 1; compared and set by whoever changes it.
     pub generation: i32,
     /// The leader that wrote the manifest.
@@ -55,7 +55,7 @@ pub struct Tier {
     pub crc: u32,
 }
 
-impl Tier {
+impl ManifestPointer {
     /// What the manifest is called. It is written anew for each change of the pointer.
     pub fn name(&self) -> ObjectName {
         let (kind, id) = (ObjectKind::Manifest, self.manifest);
@@ -68,25 +68,25 @@ impl Tier {
 pub struct ObjectId(pub u128);
 
 impl ObjectId {
-    const DICE_BITS: u32 = 80;
+    const RANDOM_BITS: u32 = 80;
 
     /// A new one, made at `now_ms` since the Unix epoch.
-    pub fn new(now_ms: i64, dice: [u8; 10]) -> Self {
-        let chance = dice.iter().fold(0, |bits, byte| (bits << 8) | u128::from(*byte));
-        let time = u128::from(now_ms.max(0).unsigned_abs()) << Self::DICE_BITS;
-        Self(time | chance)
+    pub fn new(now_ms: i64, random_bytes: [u8; 10]) -> Self {
+        let random = random_bytes.iter().fold(0, |bits, byte| (bits << 8) | u128::from(*byte));
+        let time = u128::from(now_ms.max(0).unsigned_abs()) << Self::RANDOM_BITS;
+        Self(time | random)
     }
 
     /// When it was made, in milliseconds since the Unix epoch.
-    pub fn made_ms(self) -> i64 {
-        i64::try_from(self.0 >> Self::DICE_BITS).expect("48 bits fit")
+    pub fn created_ms(self) -> i64 {
+        i64::try_from(self.0 >> Self::RANDOM_BITS).expect("48 bits fit")
     }
 
     /// Whether its moment lies in a span of time: there is one in every `period_ms`, by chance.
     pub fn is_due(self, span_ms: Range<i64>, period_ms: i64) -> bool {
         let period = u128::from(period_ms.max(1).unsigned_abs());
-        let moment = i64::try_from(self.0 % period).expect("less than the period");
-        let next = span_ms.start + (moment - span_ms.start).rem_euclid(period_ms.max(1));
+        let phase = i64::try_from(self.0 % period).expect("less than the period");
+        let next = span_ms.start + (phase - span_ms.start).rem_euclid(period_ms.max(1));
         next < span_ms.end
     }
 }
@@ -162,19 +162,19 @@ fn parse(text: &str) -> Option<ObjectName> {
     let mut parts = name.split('-');
     let (base, epoch, id) = (parts.next()?, parts.next()?, parts.next()?);
     // Numbers may have a sign otherwise, and the same one several names.
-    let is = |part: &str, len: usize, digit: fn(&u8) -> bool| {
+    let has_format = |part: &str, len: usize, digit: fn(&u8) -> bool| {
         part.len() == len && part.as_bytes().iter().all(digit)
     };
     let is_hex = |byte: &u8| matches!(byte, b'0'..=b'9' | b'a'..=b'f');
-    let is_name = is(base, 20, u8::is_ascii_digit)
-        && is(epoch, 10, u8::is_ascii_digit)
-        && is(id, 32, is_hex)
+    let is_valid = has_format(base, 20, u8::is_ascii_digit)
+        && has_format(epoch, 10, u8::is_ascii_digit)
+        && has_format(id, 32, is_hex)
         && parts.next().is_none();
-    is_name.then_some(ObjectName {
+    is_valid.then_some(ObjectName {
         base: base.parse().ok()?,
         epoch: LeaderEpoch(epoch.parse().ok()?),
         id: ObjectId(u128::from_str_radix(id, 16).ok()?),
-        kind: ObjectKind::ALL.into_iter().find(|known| known.as_str() == kind)?,
+        kind: ObjectKind::ALL.into_iter().find(|candidate| candidate.as_str() == kind)?,
     })
 }
 
@@ -203,18 +203,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_id_is_when_and_chance() {
+    fn object_id_consists_of_time_and_random_bits() {
         let id = ObjectId::new(0x018c_c251_f400, [0x7a, 1, 2, 3, 4, 5, 6, 7, 8, 0xff]);
         assert_eq!(id.to_string(), "018cc251f4007a0102030405060708ff");
-        assert_eq!(id.made_ms(), 0x018c_c251_f400);
+        assert_eq!(id.created_ms(), 0x018c_c251_f400);
         assert!(id < ObjectId::new(0x018c_c251_f401, [0; 10]));
-        assert_eq!(ObjectId::new(-5, [0; 10]).made_ms(), 0, "a clock before 1970 has no bits");
+        assert_eq!(ObjectId::new(-5, [0; 10]).created_ms(), 0, "a clock before 1970 has no bits");
     }
 
     #[test]
-    fn each_object_is_due_once_in_a_period() {
-        for chance in 0..50 {
-            let id = ObjectId::new(1_700_000_000_000, [chance; 10]);
+    fn each_object_is_due_once_per_period() {
+        for random in 0..50 {
+            let id = ObjectId::new(1_700_000_000_000, [random; 10]);
             let times = (7_000..8_000).step_by(10);
             let due = times.filter(|from| id.is_due(*from..from + 10, 1_000)).count();
             assert_eq!(due, 1, "{id}");
@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn where_objects_are() {
+    fn key_prefixes_identify_topic_and_partition() {
         let topic = wire::Uuid([0xab, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0x01]);
         assert_eq!(topic_prefix(topic), "ab000000000000000000000000000001/");
         assert_eq!(partition_prefix(topic, 12), "ab000000000000000000000000000001/12/");
@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_name_is_none() {
+    fn invalid_object_names_are_rejected() {
         let id = "018cc251f4007a0102030405060708ff";
         let good = format!("00000000000000004711-0000000003-{id}.segment");
         let name: ObjectName = good.parse().unwrap();
@@ -257,7 +257,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_name_is_read_as_it_was_printed(
+        fn object_name_round_trips(
             base in 0..=Offset::MAX,
             epoch in 0..=i32::MAX,
             id: u128,

@@ -29,9 +29,9 @@ pub use request::{Markers, Operation, Reply, Request, TxnError};
 pub use state::{State, Transaction};
 
 /// How long requests wait for markers before they get `CONCURRENT_TRANSACTIONS`.
-const WAIT_MAX: Duration = Duration::from_millis(500);
+const MAX_MARKER_WAIT: Duration = Duration::from_millis(500);
 /// How many requests may wait per transactional id.
-const WAITING_MAX: usize = 64;
+const MAX_WAITING_REQUESTS: usize = 64;
 /// How long a completion may remain unlogged.
 const COMPLETION_DELAY: Duration = Duration::from_secs(1);
 /// Timers and expiry end their batch once it has this many bytes.
@@ -61,9 +61,9 @@ pub struct Effects {
 
 impl Effects {
     fn log(&mut self, id: &str, transaction: Option<&Transaction>) {
-        const FRAMING: usize = 48;
+        const RECORD_OVERHEAD: usize = 48;
         let record = records::encode(id, transaction);
-        self.bytes += FRAMING + id.len() + record.value.as_ref().map_or(0, Bytes::len);
+        self.bytes += RECORD_OVERHEAD + id.len() + record.value.as_ref().map_or(0, Bytes::len);
         self.records.push(record);
     }
 
@@ -119,7 +119,7 @@ impl Transactions {
     }
 
     /// Restarts the timeouts of open transactions, and the markers of decided ones.
-    pub fn loaded(&mut self, now: Now) -> Effects {
+    pub fn finish_loading(&mut self, now: Now) -> Effects {
         let mut effects = Effects::default();
         let mut open = Vec::new();
         for (id, transaction) in &self.by_id {
@@ -164,9 +164,9 @@ impl Transactions {
             self.transition(&id, next, now, effects);
         }
         let waiting = self.waiting.get(&id).map_or(0, Vec::len);
-        if reply == Err(TxnError::Concurrent) && waiting < WAITING_MAX {
+        if reply == Err(TxnError::Concurrent) && waiting < MAX_WAITING_REQUESTS {
             if waiting == 0 {
-                self.set_timer(&id, Some(now.after(WAIT_MAX)));
+                self.set_timer(&id, Some(now.after(MAX_MARKER_WAIT)));
             }
             self.waiting.entry(id).or_default().push((token, request));
         } else {
@@ -217,7 +217,7 @@ impl Transactions {
         now: Now,
         effects: &mut Effects,
     ) {
-        if self.get(id).is_none_or(|before| before.state != next.state) {
+        if self.get(id).is_none_or(|previous| previous.state != next.state) {
             let deadline = match next.state {
                 State::Ongoing => Some(timeout_at(&next, now)),
                 State::CompleteCommit | State::CompleteAbort => Some(now.after(COMPLETION_DELAY)),
@@ -307,16 +307,16 @@ impl Transactions {
             MAP_OVERHEAD + id.len() + size_of::<Transaction>() + size_of_val(&*it.partitions)
         };
         self.memory_bytes += transaction.as_ref().map_or(0, bytes);
-        let before = match transaction {
+        let previous = match transaction {
             Some(transaction) => self.by_id.insert(Arc::clone(id), Box::new(transaction)),
             None => self.by_id.remove(id),
         };
-        self.memory_bytes -= before.as_deref().map_or(0, bytes);
+        self.memory_bytes -= previous.as_deref().map_or(0, bytes);
     }
 
     fn set_timer(&mut self, id: &Arc<str>, at: Option<Duration>) {
-        if let Some(before) = self.deadlines.remove(id) {
-            self.timers.remove(&(before, Arc::clone(id)));
+        if let Some(previous) = self.deadlines.remove(id) {
+            self.timers.remove(&(previous, Arc::clone(id)));
         }
         if let Some(at) = at {
             self.deadlines.insert(Arc::clone(id), at);
@@ -328,6 +328,6 @@ impl Transactions {
 /// When an open transaction times out. A start time in the future does not extend the timeout.
 fn timeout_at(transaction: &Transaction, now: Now) -> Duration {
     let age_ms = now.wall_ms.saturating_sub(transaction.started_ms).max(0);
-    let left_ms = i64::from(transaction.timeout_ms).saturating_sub(age_ms).max(0);
-    now.after(Duration::from_millis(left_ms.unsigned_abs()))
+    let remaining_ms = i64::from(transaction.timeout_ms).saturating_sub(age_ms).max(0);
+    now.after(Duration::from_millis(remaining_ms.unsigned_abs()))
 }

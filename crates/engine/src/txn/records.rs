@@ -45,9 +45,9 @@ pub(super) fn encode(id: &str, transaction: Option<&Transaction>) -> NewRecord {
 
 fn value(transaction: &Transaction) -> TransactionLogValue {
     let topics = transaction.partitions.chunk_by(|a, b| a.topic == b.topic);
-    let topics = topics.map(|same| PartitionsSchema {
-        topic: Str::from(&*same[0].topic),
-        partition_ids: same.iter().map(|it| it.partition).collect(),
+    let topics = topics.map(|chunk| PartitionsSchema {
+        topic: Str::from(&*chunk[0].topic),
+        partition_ids: chunk.iter().map(|it| it.partition).collect(),
         ..Default::default()
     });
     TransactionLogValue {

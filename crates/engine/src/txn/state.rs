@@ -120,15 +120,15 @@ impl Transaction {
         now_ms: i64,
     ) -> Reply {
         self.check_writer(producer)?;
-        let mut all = [&self.partitions[..], partitions].concat();
-        all.sort();
-        all.dedup();
-        all.shrink_to_fit();
-        if all.len() > self.partitions.len() && !may_grow {
+        let mut merged = [&self.partitions[..], partitions].concat();
+        merged.sort();
+        merged.dedup();
+        merged.shrink_to_fit();
+        if merged.len() > self.partitions.len() && !may_grow {
             return Err(TxnError::OutOfMemory);
         }
-        let topics = all.chunk_by(|a, b| a.topic == b.topic);
-        let bytes: usize = topics.map(|same| same[0].topic.len() + 8 + 4 * same.len()).sum();
+        let topics = merged.chunk_by(|a, b| a.topic == b.topic);
+        let bytes: usize = topics.map(|chunk| chunk[0].topic.len() + 8 + 4 * chunk.len()).sum();
         if bytes > PARTITION_BYTES_MAX {
             return Err(TxnError::TooManyPartitions);
         }
@@ -137,7 +137,7 @@ impl Transaction {
             self.started_ms = now_ms;
             self.previous = None;
         }
-        self.partitions = all;
+        self.partitions = merged;
         Ok(producer)
     }
 

@@ -22,7 +22,7 @@ struct Host {
 
 impl Host {
     /// A coordinator whose one transactional id is at `epoch`.
-    fn at(epoch: i16) -> (Self, ProducerEpoch) {
+    fn at_epoch(epoch: i16) -> (Self, ProducerEpoch) {
         let producer = ProducerEpoch { id: 0, epoch };
         let mut host = Self {
             coordinator: Transactions::new(CONFIG),
@@ -55,7 +55,7 @@ impl Host {
         for record in &Batch::parse(&bytes).unwrap().records(Limits::default()).unwrap() {
             self.coordinator.apply(&record.unwrap()).unwrap();
         }
-        let effects = self.coordinator.loaded(self.now);
+        let effects = self.coordinator.finish_loading(self.now);
         self.execute(effects);
     }
 
@@ -70,7 +70,7 @@ impl Host {
     }
 
     /// Sends a request, and writes the markers if it waits for them.
-    fn ask(&mut self, operation: Operation) -> Reply {
+    fn call(&mut self, operation: Operation) -> Reply {
         let token = self.send(operation);
         if !self.replies.contains_key(&token) {
             self.complete();
@@ -107,41 +107,41 @@ fn end(producer: ProducerEpoch, commit: bool, bump: bool) -> Operation {
 #[test]
 fn a_commit_survives_failovers_and_can_be_retried_but_not_reversed() {
     for (epoch, bump) in [(0, false), (0, true), (LAST_EPOCH, false), (LAST_EPOCH, true)] {
-        let (mut host, producer) = Host::at(epoch);
-        assert_eq!(host.ask(end(producer, true, bump)), Err(TxnError::InvalidState));
-        host.ask(add(producer)).unwrap();
-        let next = host.ask(end(producer, true, bump)).unwrap();
+        let (mut host, producer) = Host::at_epoch(epoch);
+        assert_eq!(host.call(end(producer, true, bump)), Err(TxnError::InvalidState));
+        host.call(add(producer)).unwrap();
+        let next = host.call(end(producer, true, bump)).unwrap();
         assert_eq!(next.id != producer.id, bump && epoch == LAST_EPOCH);
         host.fail_over();
-        assert_eq!(host.ask(end(producer, true, bump)), Ok(next));
+        assert_eq!(host.call(end(producer, true, bump)), Ok(next));
         let markers = host.complete();
         assert!(markers.commit);
         assert_eq!(markers.producer, ProducerEpoch { id: 0, epoch: epoch + i16::from(bump) });
         host.advance(1000);
         host.fail_over();
         assert_eq!(host.markers, []);
-        assert_eq!(host.ask(end(producer, true, bump)), Ok(next));
-        assert_eq!(host.ask(end(producer, false, bump)), Err(TxnError::InvalidState));
-        assert_eq!(host.ask(add(next)), Ok(next));
+        assert_eq!(host.call(end(producer, true, bump)), Ok(next));
+        assert_eq!(host.call(end(producer, false, bump)), Err(TxnError::InvalidState));
+        assert_eq!(host.call(add(next)), Ok(next));
     }
 }
 
 #[test]
 fn back_to_back_transactions_write_two_records_each() {
-    let (mut host, mut producer) = Host::at(LAST_EPOCH - 5);
+    let (mut host, mut producer) = Host::at_epoch(LAST_EPOCH - 5);
     for _ in 0..10 {
-        host.ask(add(producer)).unwrap();
-        producer = host.ask(end(producer, true, true)).unwrap();
+        host.call(add(producer)).unwrap();
+        producer = host.call(end(producer, true, true)).unwrap();
     }
     assert_eq!(host.log.count(), 1 + 20);
 }
 
 #[test]
 fn a_request_waits_for_markers_only_briefly() {
-    let (mut host, producer) = Host::at(0);
-    host.ask(add(producer)).unwrap();
-    host.ask(end(producer, true, false)).unwrap();
-    let tokens: Vec<_> = (0..=WAITING_MAX).map(|_| host.send(add(producer))).collect();
+    let (mut host, producer) = Host::at_epoch(0);
+    host.call(add(producer)).unwrap();
+    host.call(end(producer, true, false)).unwrap();
+    let tokens: Vec<_> = (0..=MAX_WAITING_REQUESTS).map(|_| host.send(add(producer))).collect();
     assert_eq!(tokens.iter().filter(|token| host.replies.contains_key(token)).count(), 1);
     host.advance(500);
     assert!(tokens.iter().all(|token| host.replies[token] == Err(TxnError::Concurrent)));
@@ -150,39 +150,39 @@ fn a_request_waits_for_markers_only_briefly() {
 #[test]
 fn a_timeout_aborts_and_the_owner_recovers_even_at_the_last_epoch() {
     for (epoch, by_abort) in [(0, false), (0, true), (LAST_EPOCH, false), (LAST_EPOCH, true)] {
-        let (mut host, producer) = Host::at(epoch);
-        host.ask(add(producer)).unwrap();
+        let (mut host, producer) = Host::at_epoch(epoch);
+        host.call(add(producer)).unwrap();
         host.advance(TIMEOUT_MS - 1);
         host.fail_over();
         assert_eq!(host.markers, []);
         host.advance(1);
         assert!(!host.markers[0].commit && host.markers[0].is_bumped);
-        assert_eq!(host.ask(end(producer, true, by_abort)), Err(TxnError::Fenced));
+        assert_eq!(host.call(end(producer, true, by_abort)), Err(TxnError::Fenced));
         let recover = if by_abort { end(producer, false, true) } else { init(Some(producer)) };
-        let next = host.ask(recover.clone()).unwrap();
+        let next = host.call(recover.clone()).unwrap();
         host.fail_over();
-        assert_eq!(host.ask(recover), Ok(next));
-        assert_eq!(host.ask(add(next)), Ok(next));
+        assert_eq!(host.call(recover), Ok(next));
+        assert_eq!(host.call(add(next)), Ok(next));
     }
 }
 
 #[test]
 fn state_is_bounded_and_only_idle_ids_expire() {
-    let (mut host, producer) = Host::at(0);
+    let (mut host, producer) = Host::at_epoch(0);
     let many = (0..140_000).map(|index| TopicPartition::new("orders", index)).collect();
-    assert_eq!(host.ask(Operation::Add(producer, many)), Err(TxnError::TooManyPartitions));
-    host.ask(add(producer)).unwrap();
+    assert_eq!(host.call(Operation::Add(producer, many)), Err(TxnError::TooManyPartitions));
+    host.call(add(producer)).unwrap();
     let later = Now { wall_ms: CONFIG.expiration_ms, ..host.now };
     assert!(host.coordinator.expire(later).0.records.is_empty());
     host.may_grow = false;
-    host.ask(end(producer, true, false)).unwrap();
-    assert_eq!(host.ask(add(producer)), Err(TxnError::OutOfMemory));
+    host.call(end(producer, true, false)).unwrap();
+    assert_eq!(host.call(add(producer)), Err(TxnError::OutOfMemory));
     let (effects, _) = host.coordinator.expire(later);
     host.execute(effects);
     host.fail_over();
     assert_eq!(host.coordinator.estimated_bytes(), 0);
-    assert_eq!(host.ask(add(producer)), Err(TxnError::UnknownProducer));
-    assert_eq!(host.ask(init(None)), Err(TxnError::OutOfMemory));
+    assert_eq!(host.call(add(producer)), Err(TxnError::UnknownProducer));
+    assert_eq!(host.call(init(None)), Err(TxnError::OutOfMemory));
 }
 
 proptest! {
@@ -195,21 +195,21 @@ proptest! {
     fn near_epoch_exhaustion_the_owner_always_recovers_and_replaced_instances_never_do(
         steps in prop::collection::vec((0..7, any::<bool>(), any::<bool>()), 0..40),
     ) {
-        let (mut host, mut owner) = Host::at(LAST_EPOCH - 3);
+        let (mut host, mut owner) = Host::at_epoch(LAST_EPOCH - 3);
         let mut replaced = Vec::new();
         for (step, commit, bump) in steps {
             match step {
-                0 | 1 => owner = host.ask(add(owner)).unwrap_or(owner),
-                2 => owner = host.ask(end(owner, commit, bump)).unwrap_or(owner),
-                3 => owner = host.ask(init(Some(owner))).unwrap(),
-                4 => replaced.push(std::mem::replace(&mut owner, host.ask(init(None)).unwrap())),
+                0 | 1 => owner = host.call(add(owner)).unwrap_or(owner),
+                2 => owner = host.call(end(owner, commit, bump)).unwrap_or(owner),
+                3 => owner = host.call(init(Some(owner))).unwrap(),
+                4 => replaced.push(std::mem::replace(&mut owner, host.call(init(None)).unwrap())),
                 5 => host.advance(TIMEOUT_MS),
                 _ => host.fail_over(),
             }
             prop_assert!(owner.epoch <= LAST_EPOCH && host.markers.len() <= 1);
             for old in &replaced {
                 for operation in [add(*old), end(*old, commit, bump), init(Some(*old))] {
-                    prop_assert!(host.ask(operation).is_err());
+                    prop_assert!(host.call(operation).is_err());
                 }
             }
         }

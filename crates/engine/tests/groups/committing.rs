@@ -5,7 +5,7 @@ use expect_test::expect;
 use crate::script::check;
 
 #[test]
-fn what_is_committed_is_fetched_with_metadata_and_epoch() {
+fn committed_offsets_are_fetched_with_metadata_and_epoch() {
     check(
         "
         config delay=0
@@ -41,7 +41,7 @@ fn what_is_committed_is_fetched_with_metadata_and_epoch() {
 }
 
 #[test]
-fn how_far_a_group_is_its_last_commits_tell() {
+fn group_progress_reflects_the_latest_commits() {
     check(
         "
         commit - t-0=1 u-0=3
@@ -101,7 +101,7 @@ fn a_consumer_without_membership_commits_only_to_an_empty_group() {
 }
 
 #[test]
-fn commits_are_checked() {
+fn commit_validates_group_generation_and_member() {
     check(
         "
         config delay=0
@@ -143,7 +143,7 @@ fn commits_are_checked() {
 }
 
 #[test]
-fn members_may_commit_while_the_group_prepares() {
+fn members_may_commit_while_a_rebalance_is_preparing() {
     check(
         "
         config delay=0
@@ -169,7 +169,7 @@ fn members_may_commit_while_the_group_prepares() {
 }
 
 #[test]
-fn a_commit_keeps_the_session() {
+fn commit_renews_the_session() {
     check(
         "
         config delay=0
@@ -222,7 +222,7 @@ fn metadata_has_a_limit_per_partition() {
 }
 
 #[test]
-fn a_commit_that_no_batch_can_hold_is_refused_whole() {
+fn commit_larger_than_a_batch_is_rejected_entirely() {
     check(
         "
         config batch=300
@@ -246,7 +246,7 @@ fn a_commit_that_no_batch_can_hold_is_refused_whole() {
 }
 
 #[test]
-fn an_offset_of_another_topic_of_the_same_name_does_not_count() {
+fn offset_of_a_deleted_topic_with_the_same_name_is_ignored() {
     check(
         "
         commit - t-0=5 topic=1
@@ -269,7 +269,7 @@ fn an_offset_of_another_topic_of_the_same_name_does_not_count() {
 }
 
 #[test]
-fn nor_does_one_that_was_committed_with_its_own_retention() {
+fn offset_with_custom_retention_also_keeps_its_topic_id() {
     check(
         "
         commit - t-0=5 topic=1 keep=10
@@ -291,7 +291,7 @@ fn nor_does_one_that_was_committed_with_its_own_retention() {
 }
 
 #[test]
-fn readers_are_told_what_is_committed_while_newer_offsets_are_on_their_way() {
+fn fetch_returns_committed_offsets_while_newer_ones_are_pending() {
     check(
         "
         commit - t-0=5 t-1=5
@@ -337,7 +337,7 @@ fn readers_are_told_what_is_committed_while_newer_offsets_are_on_their_way() {
 }
 
 #[test]
-fn what_is_about_to_be_deleted_is_still_there() {
+fn offset_stays_visible_until_its_deletion_is_committed() {
     check(
         "
         commit - t-0=5
@@ -366,7 +366,7 @@ fn what_is_about_to_be_deleted_is_still_there() {
 }
 
 #[test]
-fn offsets_of_topics_that_are_read_are_not_deleted() {
+fn offsets_of_subscribed_topics_cannot_be_deleted() {
     check(
         "
         config delay=0
@@ -412,7 +412,7 @@ fn offsets_of_topics_that_are_read_are_not_deleted() {
 }
 
 #[test]
-fn offsets_of_a_living_group_of_another_type_are_not_deleted() {
+fn offsets_of_an_active_non_consumer_group_cannot_be_deleted() {
     check(
         "
         config delay=0

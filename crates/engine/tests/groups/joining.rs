@@ -46,7 +46,7 @@ fn before_version_4_a_member_joins_at_once() {
 }
 
 #[test]
-fn an_id_that_nobody_comes_back_with_expires_and_lets_the_rebalance_end() {
+fn unused_member_id_does_not_block_the_rebalance() {
     check(
         "
         config delay=1
@@ -98,7 +98,7 @@ fn the_first_rebalance_is_delayed_while_members_join() {
 }
 
 #[test]
-fn the_first_delay_ends_with_the_rebalance_timeout() {
+fn initial_delay_is_capped_by_the_rebalance_timeout() {
     check(
         "
         join a v=3 rebalance=5
@@ -141,7 +141,7 @@ fn without_a_delay_the_first_member_starts_at_once() {
 }
 
 #[test]
-fn the_protocol_with_most_votes_that_all_know_wins() {
+fn common_protocol_with_the_most_votes_is_selected() {
     check(
         "
         join a v=3 protocols=range:t,sticky:t
@@ -164,7 +164,7 @@ fn the_protocol_with_most_votes_that_all_know_wins() {
 }
 
 #[test]
-fn a_member_without_a_common_protocol_is_refused() {
+fn member_without_a_common_protocol_is_rejected() {
     check(
         "
         join a v=3 protocols=range:t
@@ -190,7 +190,7 @@ fn a_member_without_a_common_protocol_is_refused() {
 }
 
 #[test]
-fn an_empty_group_wants_a_type_and_a_protocol() {
+fn joining_an_empty_group_requires_a_protocol_type_and_a_protocol() {
     check(
         "
         join a v=3 type= protocols=range:t
@@ -210,7 +210,7 @@ fn an_empty_group_wants_a_type_and_a_protocol() {
 }
 
 #[test]
-fn any_protocol_type_can_group() {
+fn any_protocol_type_is_accepted() {
     check(
         "
         config delay=0
@@ -283,7 +283,7 @@ fn session_timeouts_have_bounds() {
 }
 
 #[test]
-fn a_member_id_that_the_group_does_not_know_is_refused() {
+fn unknown_member_id_is_rejected() {
     check(
         "
         join a id=ghost
@@ -306,7 +306,7 @@ fn a_member_id_that_the_group_does_not_know_is_refused() {
 }
 
 #[test]
-fn members_join_again_for_a_new_one_and_the_oldest_leads() {
+fn new_member_triggers_a_rebalance_and_the_oldest_member_leads() {
     check(
         "
         config delay=0
@@ -347,7 +347,7 @@ fn members_join_again_for_a_new_one_and_the_oldest_leads() {
 }
 
 #[test]
-fn those_who_do_not_come_back_in_time_are_out() {
+fn members_that_miss_the_rebalance_timeout_are_removed() {
     check(
         "
         config delay=0
@@ -380,7 +380,7 @@ fn those_who_do_not_come_back_in_time_are_out() {
 }
 
 #[test]
-fn a_follower_that_joins_again_unchanged_gets_the_generation() {
+fn unchanged_follower_that_rejoins_gets_the_current_generation() {
     check(
         "
         config delay=0
@@ -417,7 +417,7 @@ fn a_follower_that_joins_again_unchanged_gets_the_generation() {
 }
 
 #[test]
-fn a_leader_that_joins_again_rebalances() {
+fn rejoining_leader_triggers_a_rebalance() {
     check(
         "
         config delay=0
@@ -440,7 +440,7 @@ fn a_leader_that_joins_again_rebalances() {
 }
 
 #[test]
-fn a_join_that_was_lost_can_be_sent_again_before_the_sync() {
+fn join_can_be_retried_before_the_sync() {
     check(
         "
         config delay=0
@@ -462,7 +462,7 @@ fn a_join_that_was_lost_can_be_sent_again_before_the_sync() {
 }
 
 #[test]
-fn a_join_sent_twice_answers_the_first() {
+fn duplicate_join_completes_the_earlier_request() {
     check(
         "
         join a v=3
@@ -491,7 +491,7 @@ fn a_join_sent_twice_answers_the_first() {
 }
 
 #[test]
-fn a_new_member_that_never_got_an_answer_expires_after_five_minutes() {
+fn new_member_with_a_pending_join_expires_after_five_minutes() {
     check(
         "
         config delay=0
@@ -519,7 +519,7 @@ fn a_new_member_that_never_got_an_answer_expires_after_five_minutes() {
 }
 
 #[test]
-fn an_id_that_goes_before_it_joined_moves_nobody() {
+fn pending_member_that_leaves_causes_no_rebalance() {
     check(
         "
         config delay=0

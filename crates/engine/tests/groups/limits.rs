@@ -5,7 +5,7 @@ use expect_test::expect;
 use crate::script::{check, check_short};
 
 #[test]
-fn a_full_group_takes_no_more() {
+fn full_group_rejects_new_members() {
     check(
         "
         config delay=0 max_size=1
@@ -34,7 +34,7 @@ fn a_full_group_takes_no_more() {
 }
 
 #[test]
-fn members_do_not_wait_for_who_finds_their_group_full() {
+fn rebalance_does_not_wait_for_a_member_rejected_as_over_the_limit() {
     check(
         "
         config delay=0 max_size=2
@@ -66,7 +66,7 @@ fn members_do_not_wait_for_who_finds_their_group_full() {
 }
 
 #[test]
-fn too_many_ids_that_nobody_came_back_with() {
+fn pending_member_ids_are_limited() {
     check(
         "
         config pending=1
@@ -85,7 +85,7 @@ fn too_many_ids_that_nobody_came_back_with() {
 }
 
 #[test]
-fn a_name_longer_than_a_record_holds_is_refused() {
+fn name_too_long_for_a_record_is_rejected() {
     let long = "g".repeat(33000);
     let script = "
             join a group=LONG
@@ -106,7 +106,7 @@ fn a_name_longer_than_a_record_holds_is_refused() {
 }
 
 #[test]
-fn a_member_that_no_batch_can_hold_is_not_kept() {
+fn member_larger_than_a_batch_is_not_stored() {
     let long = "x".repeat(3000);
     let script = "
         config batch=500
@@ -126,7 +126,7 @@ fn a_member_that_no_batch_can_hold_is_not_kept() {
 }
 
 #[test]
-fn a_group_takes_no_more_than_a_few_batches_hold() {
+fn group_metadata_is_limited_to_a_few_batches() {
     let long = "x".repeat(1500);
     let script = "
         config batch=500
@@ -150,7 +150,7 @@ fn a_group_takes_no_more_than_a_few_batches_hold() {
 
 /// With their ids, these two take a little more than a group may.
 #[test]
-fn who_is_in_a_full_group_stays_in_it() {
+fn existing_member_of_a_full_group_can_rejoin() {
     let long = "x".repeat(1800);
     let script = "
         config batch=500
@@ -179,7 +179,7 @@ fn who_is_in_a_full_group_stays_in_it() {
 
 /// Whoever is a member already stays one: what it brings is there.
 #[test]
-fn who_brings_more_than_there_is_memory_for_tries_again() {
+fn join_beyond_the_memory_budget_gets_a_retriable_error() {
     check(
         "
         join a v=3 room=10
@@ -204,7 +204,7 @@ fn who_brings_more_than_there_is_memory_for_tries_again() {
 }
 
 #[test]
-fn a_static_member_has_its_place_in_a_full_group() {
+fn static_member_can_rejoin_a_full_group() {
     check(
         "
         config delay=0 max_size=1

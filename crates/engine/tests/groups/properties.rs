@@ -8,7 +8,7 @@ use bytes::Bytes;
 use engine::Token;
 use engine::group::{
     CommitRequest, Effects, EncodedRecord, GroupConfig, GroupState, Groups, HeartbeatRequest,
-    JoinRequest, LeaveRequest, LeavingMember, MemberRef, OffsetToCommit, OffsetsWanted, Reply,
+    JoinRequest, LeaveRequest, LeavingMember, MemberRef, OffsetSelection, OffsetToCommit, Reply,
     Request, ResetMode, ResetRequest, ResetTarget, SyncRequest,
 };
 use engine::{Now, TopicId, TopicPartition};
@@ -21,7 +21,7 @@ const CLIENTS: usize = 4;
 
 #[derive(Clone, Copy, Debug)]
 enum Event {
-    Join { client: usize, forget: bool, version: i16, sticky: bool },
+    Join { client: usize, without_member_id: bool, version: i16, sticky: bool },
     Sync { client: usize },
     Heartbeat { client: usize },
     Leave { client: usize, by_instance: bool },
@@ -39,7 +39,7 @@ fn event() -> impl Strategy<Value = Event> {
     let group = 0..GROUPS.len();
     prop_oneof![
         8 => (client.clone(), prop::bool::weighted(0.2), prop::sample::select(vec![3i16, 5, 9]), any::<bool>())
-            .prop_map(|(client, forget, version, sticky)| Event::Join { client, forget, version, sticky }),
+            .prop_map(|(client, without_member_id, version, sticky)| Event::Join { client, without_member_id, version, sticky }),
         6 => client.clone().prop_map(|client| Event::Sync { client }),
         4 => client.clone().prop_map(|client| Event::Heartbeat { client }),
         1 => (client.clone(), any::<bool>())
@@ -61,36 +61,36 @@ fn event() -> impl Strategy<Value = Event> {
 struct Client {
     member_id: Arc<str>,
     generation: i32,
-    told_members: Vec<Arc<str>>,
+    known_members: Vec<Arc<str>>,
 }
 
-struct World {
+struct Model {
     config: GroupConfig,
     groups: Groups,
     log: Vec<EncodedRecord>,
     now: Now,
     clients: Vec<Client>,
     /// Who asked, until answered.
-    open: BTreeMap<Token, usize>,
-    asked: u64,
+    pending: BTreeMap<Token, usize>,
+    next_token: u64,
     generations: BTreeMap<Arc<str>, i32>,
     /// The protocol that each generation was told.
     protocols: BTreeMap<(Arc<str>, i32), Option<Arc<str>>>,
 }
 
 /// Clients 0 and 1 are static, 1 and 2 take turns in the same instance; 3 is in the other group.
-fn home(client: usize) -> (Arc<str>, Option<Arc<str>>) {
+fn group_and_instance(client: usize) -> (Arc<str>, Option<Arc<str>>) {
     let group = GROUPS[usize::from(client == 3)];
     let instance = [Some("i"), Some("j"), Some("j"), None][client];
     (group.into(), instance.map(Arc::from))
 }
 
-impl World {
+impl Model {
     fn new() -> Self {
         let config = GroupConfig {
             offsets_retention: Duration::from_secs(30),
             max_size: 3,
-            max_resets_kept: 2,
+            max_journal_entries: 2,
             ..GroupConfig::default()
         };
         Self {
@@ -99,8 +99,8 @@ impl World {
             log: Vec::new(),
             now: Now { wall_ms: 0, tick: Duration::ZERO },
             clients: (0..CLIENTS).map(|_| Client::default()).collect(),
-            open: BTreeMap::new(),
-            asked: 0,
+            pending: BTreeMap::new(),
+            next_token: 0,
             generations: BTreeMap::new(),
             protocols: BTreeMap::new(),
         }
@@ -108,15 +108,16 @@ impl World {
 
     fn run(&mut self, event: Event) {
         match event {
-            Event::Join { client, forget, version, sticky } => {
-                let request = self.join(client, forget, version, sticky);
+            Event::Join { client, without_member_id, version, sticky } => {
+                let request = self.join(client, without_member_id, version, sticky);
                 self.send(client, Request::Join(request));
             }
             Event::Sync { client } => {
                 let (group, member) = self.member(client);
-                let told = &self.clients[client].told_members;
-                let assignments =
-                    told.iter().map(|id| (Arc::clone(id), Bytes::copy_from_slice(id.as_bytes())));
+                let members = &self.clients[client].known_members;
+                let assignments = members
+                    .iter()
+                    .map(|id| (Arc::clone(id), Bytes::copy_from_slice(id.as_bytes())));
                 let assignments = assignments.collect();
                 let request = SyncRequest {
                     group,
@@ -141,7 +142,7 @@ impl World {
             }
             Event::Commit { client, partition, offset, member } => {
                 let (group, as_member) = self.member(client);
-                let nobody = MemberRef { generation: -1, ..MemberRef::default() };
+                let no_member = MemberRef { generation: -1, ..MemberRef::default() };
                 let offsets = vec![OffsetToCommit {
                     partition: TopicPartition::new("t", partition),
                     topic_id: TopicId::ZERO,
@@ -149,7 +150,7 @@ impl World {
                     leader_epoch: 1,
                     metadata: Arc::from("m"),
                 }];
-                let member = if member { as_member } else { nobody };
+                let member = if member { as_member } else { no_member };
                 let request = CommitRequest { group, member, retention_ms: None, offsets };
                 self.send(client, Request::Commit(request));
             }
@@ -161,23 +162,30 @@ impl World {
             Event::Expire => {
                 let (effects, more) = self.groups.expire(self.now);
                 assert!(!more, "it fits one batch");
-                self.take(effects);
+                self.apply_effects(effects);
             }
             Event::TopicDeleted => {
-                let (effects, _) = self.groups.topics_deleted(&[(Arc::from("t"), TopicId::ZERO)]);
-                self.take(effects);
+                let (effects, _) =
+                    self.groups.remove_deleted_topics(&[(Arc::from("t"), TopicId::ZERO)]);
+                self.apply_effects(effects);
             }
             Event::Restart => self.restart(),
         }
     }
 
-    fn join(&self, client: usize, forget: bool, version: i16, sticky: bool) -> JoinRequest {
+    fn join(
+        &self,
+        client: usize,
+        without_member_id: bool,
+        version: i16,
+        sticky: bool,
+    ) -> JoinRequest {
         let (group, member) = self.member(client);
         let range = (Arc::from("range"), subscription(&["t"]));
         let other = (Arc::from("sticky"), subscription(&["t", "u"]));
         JoinRequest {
             group,
-            member_id: if forget { Arc::from("") } else { member.member_id },
+            member_id: if without_member_id { Arc::from("") } else { member.member_id },
             instance_id: member.instance_id,
             client_id: Arc::from("c"),
             client_host: Arc::from("/1"),
@@ -187,8 +195,8 @@ impl World {
             protocols: if sticky { vec![other, range] } else { vec![range] },
             require_member_id: version >= 4,
             supports_skip_assignment: version >= 9,
-            fresh_id: u128::from(self.asked),
-            room_bytes: usize::MAX,
+            random_id: u128::from(self.next_token),
+            available_bytes: usize::MAX,
         }
     }
 
@@ -211,7 +219,7 @@ impl World {
     }
 
     fn member(&self, client: usize) -> (Arc<str>, MemberRef) {
-        let (group, instance_id) = home(client);
+        let (group, instance_id) = group_and_instance(client);
         let Client { member_id, generation, .. } = &self.clients[client];
         let member =
             MemberRef { member_id: Arc::clone(member_id), instance_id, generation: *generation };
@@ -219,11 +227,11 @@ impl World {
     }
 
     fn send(&mut self, client: usize, request: Request) {
-        let token = Token(self.asked);
-        self.asked += 1;
-        self.open.insert(token, client);
+        let token = Token(self.next_token);
+        self.next_token += 1;
+        self.pending.insert(token, client);
         let effects = self.groups.step(token, request, self.now);
-        self.take(effects);
+        self.apply_effects(effects);
     }
 
     fn wait(&mut self, seconds: u64) {
@@ -238,17 +246,17 @@ impl World {
                 return;
             }
             let effects = self.groups.tick(self.now);
-            self.take(effects);
+            self.apply_effects(effects);
         }
     }
 
-    fn take(&mut self, effects: Effects) {
+    fn apply_effects(&mut self, effects: Effects) {
         if !effects.records.is_empty() {
-            self.groups.committed();
+            self.groups.mark_committed();
         }
         self.log.extend(effects.records);
         for (token, reply) in effects.replies {
-            let client = self.open.remove(&token).expect("each token is answered once");
+            let client = self.pending.remove(&token).expect("each token is answered once");
             let Reply::Join(reply) = reply else { continue };
             if !reply.member_id.is_empty() {
                 self.clients[client].member_id = Arc::clone(&reply.member_id);
@@ -256,13 +264,13 @@ impl World {
             if reply.error.is_none() {
                 self.clients[client].generation = reply.generation;
                 let members = reply.members.iter().map(|member| Arc::clone(&member.member_id));
-                self.clients[client].told_members = members.collect();
-                let (group, _) = home(client);
-                let told = self
+                self.clients[client].known_members = members.collect();
+                let (group, _) = group_and_instance(client);
+                let protocol = self
                     .protocols
                     .entry((group, reply.generation))
                     .or_insert_with(|| reply.protocol_name.clone());
-                assert_eq!(*told, reply.protocol_name, "one generation, one protocol");
+                assert_eq!(*protocol, reply.protocol_name, "one generation, one protocol");
             }
         }
     }
@@ -278,37 +286,37 @@ impl World {
     fn restart(&mut self) {
         let replayed = self.replayed();
         // Every open request must be parked, and so get its reply when the old coordinator's timers expire.
-        let (mut old, mut open) = (std::mem::replace(&mut self.groups, replayed), Vec::new());
+        let (mut old, mut parked) = (std::mem::replace(&mut self.groups, replayed), Vec::new());
         while let Some(tick) = old.next_deadline() {
             let replies = old.tick(Now { wall_ms: 0, tick }).replies;
-            open.extend(replies.into_iter().map(|(token, _)| token));
+            parked.extend(replies.into_iter().map(|(token, _)| token));
         }
-        assert_eq!(open.iter().copied().collect::<BTreeSet<_>>().len(), open.len());
-        for token in open {
-            self.open.remove(&token).expect("only open tokens are parked");
+        assert_eq!(parked.iter().copied().collect::<BTreeSet<_>>().len(), parked.len());
+        for token in parked {
+            self.pending.remove(&token).expect("only open tokens are parked");
         }
-        assert!(self.open.is_empty(), "what is open is parked: {:?}", self.open);
+        assert!(self.pending.is_empty(), "what is open is parked: {:?}", self.pending);
         // A generation that was never stored may be used again.
         self.generations.clear();
         self.protocols.clear();
-        let effects = self.groups.loaded(self.now);
-        self.take(effects);
+        let effects = self.groups.finish_loading(self.now);
+        self.apply_effects(effects);
     }
 
     fn check(&mut self) {
         let mut replayed = self.replayed();
         let names = |groups: &Groups| -> Vec<_> {
-            groups.list().into_iter().map(|listed| listed.group).collect()
+            groups.list().into_iter().map(|listing| listing.group).collect()
         };
         assert_eq!(names(&self.groups), names(&replayed));
         for group in GROUPS {
             let Some(live) = self.groups.describe(group) else {
                 self.generations.remove(group);
-                self.protocols.retain(|(of, _), _| **of != *group);
+                self.protocols.retain(|(name, _), _| **name != *group);
                 continue;
             };
-            let before = self.generations.insert(group.into(), live.generation).unwrap_or(0);
-            assert!(live.generation >= before, "{} after {before}", live.generation);
+            let previous = self.generations.insert(group.into(), live.generation).unwrap_or(0);
+            assert!(live.generation >= previous, "{} after {previous}", live.generation);
 
             let stored = replayed.describe(group).expect("it is listed");
             assert_eq!(live.last_reset, stored.last_reset);
@@ -320,8 +328,8 @@ impl World {
                     assert!(stored.generation <= live.generation);
                 }
             }
-            let live = self.groups.fetch_offsets(group, &OffsetsWanted::All);
-            assert_eq!(live, replayed.fetch_offsets(group, &OffsetsWanted::All));
+            let live = self.groups.fetch_offsets(group, &OffsetSelection::All);
+            assert_eq!(live, replayed.fetch_offsets(group, &OffsetSelection::All));
         }
     }
 }
@@ -333,15 +341,15 @@ proptest! {
     fn tokens_are_answered_once_and_records_rebuild_the_group(
         events in prop::collection::vec(event(), 1..120)
     ) {
-        let mut world = World::new();
+        let mut model = Model::new();
         for event in events {
-            world.run(event);
-            world.check();
+            model.run(event);
+            model.check();
         }
         // In the end time answers everybody: nothing stays parked for ever.
-        world.wait(3600);
-        prop_assert!(world.open.is_empty(), "still open: {:?}", world.open);
-        prop_assert_eq!(world.groups.member_bytes(), 0, "all have gone");
-        world.check();
+        model.wait(3600);
+        prop_assert!(model.pending.is_empty(), "still open: {:?}", model.pending);
+        prop_assert_eq!(model.groups.member_bytes(), 0, "all have gone");
+        model.check();
     }
 }

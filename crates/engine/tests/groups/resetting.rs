@@ -46,7 +46,7 @@ fn a_reset_moves_offsets_once() {
 }
 
 #[test]
-fn a_token_is_remembered_over_a_restart() {
+fn reset_token_survives_a_restart() {
     check(
         "
         commit - t-0=50
@@ -121,7 +121,7 @@ fn journals_are_bounded() {
 }
 
 #[test]
-fn a_reset_can_insist_on_a_group_that_exists() {
+fn reset_can_require_an_existing_group() {
     check(
         "
         reset tok t-0=0 exists=must
@@ -149,7 +149,7 @@ fn a_reset_can_insist_on_a_group_that_exists() {
 }
 
 #[test]
-fn a_reset_is_checked() {
+fn invalid_resets_are_rejected() {
     let long = "x".repeat(65);
     let script = "
             reset tok
@@ -179,7 +179,7 @@ fn a_reset_is_checked() {
 }
 
 #[test]
-fn a_reset_of_a_living_group_fails_unless_it_fences() {
+fn reset_of_an_active_group_fails_unless_it_fences() {
     check(
         "
         config delay=0
@@ -243,7 +243,7 @@ fn a_reset_of_a_living_group_fails_unless_it_fences() {
 }
 
 #[test]
-fn a_fence_answers_all_that_is_parked() {
+fn fencing_reset_fails_all_parked_requests() {
     check(
         "
         config delay=1
@@ -283,7 +283,7 @@ fn a_fence_answers_all_that_is_parked() {
 }
 
 #[test]
-fn a_fenced_static_member_is_unknown_and_never_fenced() {
+fn static_member_removed_by_a_reset_gets_unknown_member_id() {
     check(
         "
         config delay=0
@@ -328,7 +328,7 @@ fn a_fenced_static_member_is_unknown_and_never_fenced() {
 }
 
 #[test]
-fn an_old_position_that_comes_back_under_the_new_generation_is_seen() {
+fn old_position_committed_in_the_new_generation_is_detected() {
     check(
         "
         config delay=0
@@ -400,7 +400,7 @@ fn an_old_position_that_comes_back_under_the_new_generation_is_seen() {
 }
 
 #[test]
-fn looking_at_a_group_before_its_members_are_back_proves_nothing() {
+fn fetch_before_members_rejoin_does_not_hide_an_overwrite() {
     check(
         "
         config delay=0
@@ -446,7 +446,7 @@ fn looking_at_a_group_before_its_members_are_back_proves_nothing() {
 }
 
 #[test]
-fn a_reset_that_no_batch_can_hold_changes_nothing() {
+fn reset_larger_than_a_batch_changes_nothing() {
     check(
         "
         config batch=300

@@ -5,7 +5,7 @@ use expect_test::expect;
 use crate::script::check;
 
 #[test]
-fn running_consumers_go_on_without_a_rebalance() {
+fn running_consumers_continue_without_a_rebalance() {
     check(
         "
         config delay=1
@@ -61,7 +61,7 @@ fn running_consumers_go_on_without_a_rebalance() {
 }
 
 #[test]
-fn sessions_start_anew() {
+fn session_timers_restart() {
     check(
         "
         config delay=0
@@ -97,7 +97,7 @@ fn sessions_start_anew() {
 }
 
 #[test]
-fn parked_requests_are_handed_back() {
+fn parked_requests_get_not_coordinator() {
     check(
         "
         config delay=1
@@ -133,7 +133,7 @@ fn parked_requests_are_handed_back() {
 }
 
 #[test]
-fn a_group_in_the_middle_of_a_rebalance_is_as_it_was_before() {
+fn group_in_a_rebalance_reverts_to_its_stored_state() {
     check(
         "
         config delay=0
@@ -165,7 +165,7 @@ fn a_group_in_the_middle_of_a_rebalance_is_as_it_was_before() {
 }
 
 #[test]
-fn a_static_member_comes_back_after_a_restart_without_a_rebalance() {
+fn static_member_rejoins_after_a_restart_without_a_rebalance() {
     check(
         "
         config delay=0
@@ -227,7 +227,7 @@ fn an_empty_group_keeps_its_generation() {
 
 /// The log has one protocol of each member.
 #[test]
-fn who_comes_with_another_protocol_waits_until_all_have_told_theirs() {
+fn member_with_another_protocol_waits_until_all_members_have_rejoined() {
     check(
         "
         config delay=0
@@ -264,7 +264,7 @@ fn who_comes_with_another_protocol_waits_until_all_have_told_theirs() {
 }
 
 #[test]
-fn a_protocol_that_nobody_else_knows_is_refused_once_all_have_told_theirs() {
+fn incompatible_protocol_is_rejected_once_all_members_have_rejoined() {
     check(
         "
         config delay=0
@@ -299,7 +299,7 @@ fn a_protocol_that_nobody_else_knows_is_refused_once_all_have_told_theirs() {
 
 /// It has its place under another protocol, which is not stored before the sync.
 #[test]
-fn a_static_member_whose_new_id_was_not_stored_is_unknown_and_never_fenced() {
+fn static_member_with_an_unstored_id_is_unknown_rather_than_fenced() {
     check(
         "
         config delay=0
@@ -333,7 +333,7 @@ fn a_static_member_whose_new_id_was_not_stored_is_unknown_and_never_fenced() {
 }
 
 #[test]
-fn a_static_member_that_was_heard_of_keeps_its_place() {
+fn static_member_that_has_made_contact_fences_its_predecessor() {
     check(
         "
         config delay=0
@@ -366,7 +366,7 @@ fn a_static_member_that_was_heard_of_keeps_its_place() {
 
 /// Its clients join again, and say nothing else before.
 #[test]
-fn a_static_member_whose_new_id_was_not_stored_disturbs_nobody() {
+fn static_member_with_an_unstored_id_can_rejoin() {
     check(
         "
         config delay=0

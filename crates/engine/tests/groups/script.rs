@@ -24,8 +24,8 @@ use bytes::Bytes;
 use engine::Token;
 use engine::group::{
     CommitRequest, DeleteOffsetsRequest, Effects, EncodedRecord, GroupConfig, GroupError, Groups,
-    HeartbeatRequest, JoinRequest, LeaveRequest, LeavingMember, MemberRef, OffsetToCommit,
-    OffsetsWanted, Reply, Request, ResetMode, ResetRequest, ResetTarget, SyncRequest,
+    HeartbeatRequest, JoinRequest, LeaveRequest, LeavingMember, MemberRef, OffsetSelection,
+    OffsetToCommit, Reply, Request, ResetMode, ResetRequest, ResetTarget, SyncRequest,
 };
 use engine::{Now, TopicId, TopicPartition};
 use expect_test::Expect;
@@ -34,16 +34,16 @@ use wire::{DecodeError, Message, Reader};
 
 /// Runs `script` and compares what it prints.
 pub(crate) fn check(script: &str, expect: &Expect) {
-    expect.assert_eq(&print(script));
+    expect.assert_eq(&run_script(script));
 }
 
 /// As [`check`], printing `LONG` for a long word.
 pub(crate) fn check_short(script: &str, long: &str, expect: &Expect) {
-    expect.assert_eq(&print(script).replace(long, "LONG"));
+    expect.assert_eq(&run_script(script).replace(long, "LONG"));
 }
 
-fn print(script: &str) -> String {
-    let mut run = Run::new();
+fn run_script(script: &str) -> String {
+    let mut run = Runner::new();
     for line in script.lines().map(str::trim).filter(|line| !line.is_empty()) {
         run.line(line);
     }
@@ -57,26 +57,26 @@ struct Client {
     instance: Option<Arc<str>>,
 }
 
-struct Run {
+struct Runner {
     config: GroupConfig,
     groups: Groups,
     log: Vec<EncodedRecord>,
     is_stalled: bool,
     /// Batches that are not committed.
-    behind: usize,
+    uncommitted_batches: usize,
     now: Now,
     clients: BTreeMap<String, Client>,
     /// The client and the verb of each request that has no reply yet.
     tokens: BTreeMap<Token, (String, &'static str)>,
     next_token: u64,
     names: Vec<(Arc<str>, String)>,
-    fresh: u128,
+    id_counter: u128,
     out: String,
 }
 
-struct Words<'a>(Vec<&'a str>);
+struct Args<'a>(Vec<&'a str>);
 
-impl<'a> Words<'a> {
+impl<'a> Args<'a> {
     fn get(&self, key: &str) -> Option<&'a str> {
         self.0.iter().find_map(|word| word.strip_prefix(key)?.strip_prefix('='))
     }
@@ -117,10 +117,10 @@ pub(crate) fn subscription(topics: &[&str]) -> Bytes {
     bytes.into()
 }
 
-fn protocols(words: &Words<'_>, protocol_type: &str) -> Vec<(Arc<str>, Bytes)> {
-    let list = words.get("protocols").unwrap_or("range:t");
-    let each = list.split(',').filter(|one| !one.is_empty()).map(|one| {
-        let (name, topics) = one.split_once(':').unwrap_or((one, ""));
+fn protocols(args: &Args<'_>, protocol_type: &str) -> Vec<(Arc<str>, Bytes)> {
+    let list = args.get("protocols").unwrap_or("range:t");
+    let items = list.split(',').filter(|item| !item.is_empty()).map(|item| {
+        let (name, topics) = item.split_once(':').unwrap_or((item, ""));
         let metadata = if protocol_type == "consumer" {
             subscription(&topics.split('+').filter(|t| !t.is_empty()).collect::<Vec<_>>())
         } else {
@@ -128,10 +128,10 @@ fn protocols(words: &Words<'_>, protocol_type: &str) -> Vec<(Arc<str>, Bytes)> {
         };
         (Arc::from(name), metadata)
     });
-    each.collect()
+    items.collect()
 }
 
-impl Run {
+impl Runner {
     fn new() -> Self {
         let config = GroupConfig::default();
         Self {
@@ -139,66 +139,67 @@ impl Run {
             config,
             log: Vec::new(),
             is_stalled: false,
-            behind: 0,
+            uncommitted_batches: 0,
             now: Now { wall_ms: 0, tick: Duration::ZERO },
             clients: BTreeMap::new(),
             tokens: BTreeMap::new(),
             next_token: 0,
             names: Vec::new(),
-            fresh: 0,
+            id_counter: 0,
             out: String::new(),
         }
     }
 
     fn line(&mut self, line: &str) {
-        let mut words: Vec<_> = line.split_whitespace().collect();
-        let verb = words.remove(0);
-        let words = Words(words);
+        let mut args: Vec<_> = line.split_whitespace().collect();
+        let verb = args.remove(0);
+        let args = Args(args);
         writeln!(self.out, "> {line}").expect("a String takes all");
-        let group: Arc<str> = words.get("group").unwrap_or("g").into();
+        let group: Arc<str> = args.get("group").unwrap_or("g").into();
         match verb {
-            "config" => self.configure(&words),
-            "wait" => self.wait(words.0[0].parse().expect("seconds")),
-            "join" => self.join(&words, group),
-            "sync" => self.sync(&words, group),
+            "config" => self.configure(&args),
+            "wait" => self.wait(args.0[0].parse().expect("seconds")),
+            "join" => self.join(&args, group),
+            "sync" => self.sync(&args, group),
             "heartbeat" => {
-                let member = self.member(&words);
-                let alive = self.groups.heartbeat(&HeartbeatRequest { group, member }, self.now);
-                self.say(&format!("{} heartbeat: {}", words.0[0], error(alive.err())));
+                let member = self.member(&args);
+                let result = self.groups.heartbeat(&HeartbeatRequest { group, member }, self.now);
+                self.print_line(&format!("{} heartbeat: {}", args.0[0], error(result.err())));
             }
-            "leave" => self.leave(&words, group),
-            "commit" => self.commit(&words, group),
+            "leave" => self.leave(&args, group),
+            "commit" => self.commit(&args, group),
             "delete-offsets" => {
-                let partitions = words.partitions();
+                let partitions = args.partitions();
                 let request = DeleteOffsetsRequest { group, partitions };
                 self.send("-", "delete-offsets", Request::DeleteOffsets(request));
             }
             "delete-group" => self.send("-", "delete-group", Request::DeleteGroup(group)),
-            "reset" => self.reset(&words, group),
-            "fetch" => self.fetch(&words, &group),
+            "reset" => self.reset(&args, group),
+            "fetch" => self.fetch(&args, &group),
             "describe" => self.describe(&group),
             "list" => {
-                for one in self.groups.list() {
-                    let line = format!("{} {:?} {}", one.group, &*one.protocol_type, one.state);
-                    self.say(&line);
+                for item in self.groups.list() {
+                    let line = format!("{} {:?} {}", item.group, &*item.protocol_type, item.state);
+                    self.print_line(&line);
                 }
             }
             "progress" => {
-                for one in self.groups.progress() {
-                    let mut line = format!("{} {} members={}", one.group, one.state, one.members);
-                    for position in one.positions {
+                for item in self.groups.progress() {
+                    let mut line =
+                        format!("{} {} members={}", item.group, item.state, item.members);
+                    for position in item.positions {
                         line += &format!(" {}={}", position.partition, position.offset);
                     }
-                    self.say(&line);
+                    self.print_line(&line);
                 }
             }
-            "expire" => self.tombstones(Groups::expire),
+            "expire" => self.run_until_done(Groups::expire),
             "topics-deleted" => {
-                let id = words.get("topic").map_or(TopicId::ZERO, topic_id);
-                let names = words.0.iter().filter(|word| !word.contains('='));
+                let id = args.get("topic").map_or(TopicId::ZERO, topic_id);
+                let names = args.0.iter().filter(|word| !word.contains('='));
                 let topics: Vec<(Arc<str>, TopicId)> =
                     names.map(|name| (Arc::from(*name), id)).collect();
-                self.tombstones(|groups, _| groups.topics_deleted(&topics));
+                self.run_until_done(|groups, _| groups.remove_deleted_topics(&topics));
             }
             "restart" => self.restart(),
             "stall" => self.is_stalled = true,
@@ -210,8 +211,8 @@ impl Run {
         }
     }
 
-    fn configure(&mut self, words: &Words<'_>) {
-        for (key, value) in words.pairs() {
+    fn configure(&mut self, args: &Args<'_>) {
+        for (key, value) in args.pairs() {
             let number: u64 = value.parse().expect("a number");
             match key {
                 "max_size" => self.config.max_size = number as usize,
@@ -220,14 +221,14 @@ impl Run {
                 "retention" => self.config.offsets_retention = Duration::from_secs(number),
                 "batch" => self.config.max_batch_bytes = number as usize,
                 "metadata" => self.config.offset_metadata_max_bytes = number as usize,
-                "resets" => self.config.max_resets_kept = number as usize,
+                "resets" => self.config.max_journal_entries = number as usize,
                 other => panic!("no setting {other}"),
             }
         }
         self.groups = Groups::new(self.config.clone());
     }
 
-    fn say(&mut self, text: &str) {
+    fn print_line(&mut self, text: &str) {
         let mut text = text.to_owned();
         for (id, name) in &self.names {
             text = text.replace(&**id, name);
@@ -240,88 +241,90 @@ impl Run {
         self.next_token += 1;
         self.tokens.insert(token, (client.to_owned(), verb));
         let effects = self.groups.step(token, request, self.now);
-        self.show(effects);
+        self.apply_effects(effects);
     }
 
     fn wait(&mut self, seconds: u64) {
-        let until = self.now.tick + Duration::from_secs(seconds);
+        let deadline = self.now.tick + Duration::from_secs(seconds);
         loop {
-            let next = self.groups.next_deadline().filter(|next| *next <= until);
-            let to = next.unwrap_or(until).max(self.now.tick);
-            self.now.wall_ms += (to - self.now.tick).as_millis() as i64;
-            self.now.tick = to;
+            let next = self.groups.next_deadline().filter(|next| *next <= deadline);
+            let tick = next.unwrap_or(deadline).max(self.now.tick);
+            self.now.wall_ms += (tick - self.now.tick).as_millis() as i64;
+            self.now.tick = tick;
             if next.is_none() {
                 return;
             }
             let effects = self.groups.tick(self.now);
             if effects != Effects::default() {
-                let at = format!("at {}s", to.as_secs_f32());
-                self.say(&at);
+                let line = format!("at {}s", tick.as_secs_f32());
+                self.print_line(&line);
             }
-            self.show(effects);
+            self.apply_effects(effects);
         }
     }
 
-    fn client(&mut self, words: &Words<'_>) -> &mut Client {
-        let label = words.0.first().copied().unwrap_or("-");
+    fn client(&mut self, args: &Args<'_>) -> &mut Client {
+        let label = args.0.first().copied().unwrap_or("-");
         let client = self.clients.entry(label.to_owned()).or_insert_with(|| Client {
             member_id: Arc::from(""),
             generation: -1,
             instance: None,
         });
-        if let Some(instance) = words.get("instance") {
+        if let Some(instance) = args.get("instance") {
             client.instance = Some(instance).filter(|i| !i.is_empty()).map(Arc::from);
         }
         client
     }
 
-    fn real_id(&self, text: &str) -> Arc<str> {
-        let known = self.names.iter().find(|(_, name)| name == text);
-        known.map_or_else(|| Arc::from(text), |(id, _)| Arc::clone(id))
+    fn resolve_id(&self, text: &str) -> Arc<str> {
+        let entry = self.names.iter().find(|(_, name)| name == text);
+        entry.map_or_else(|| Arc::from(text), |(id, _)| Arc::clone(id))
     }
 
-    fn member(&mut self, words: &Words<'_>) -> MemberRef {
-        let id = words.get("id").map(|id| self.real_id(id));
-        let client = self.client(words);
+    fn member(&mut self, args: &Args<'_>) -> MemberRef {
+        let id = args.get("id").map(|id| self.resolve_id(id));
+        let client = self.client(args);
         MemberRef {
             member_id: id.unwrap_or_else(|| Arc::clone(&client.member_id)),
             instance_id: client.instance.clone(),
-            generation: words.number("gen", client.generation),
+            generation: args.number("gen", client.generation),
         }
     }
 
-    fn join(&mut self, words: &Words<'_>, group: Arc<str>) {
-        let label = words.0[0];
-        let member = self.member(words);
-        self.fresh += 1;
-        let hex = format!("{:032x}", self.fresh);
+    fn join(&mut self, args: &Args<'_>, group: Arc<str>) {
+        let label = args.0[0];
+        let member = self.member(args);
+        self.id_counter += 1;
+        let hex = format!("{:032x}", self.id_counter);
         let stem = member.instance_id.as_deref().unwrap_or(label);
         let uuid = [&hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..]].join("-");
-        let name = format!("{label}#{}", self.fresh);
+        let name = format!("{label}#{}", self.id_counter);
         self.names.push((Arc::from(format!("{stem}-{uuid}")), name));
-        let version = words.number("v", 9);
-        let protocol_type = words.get("type").unwrap_or("consumer");
+        let version = args.number("v", 9);
+        let protocol_type = args.get("type").unwrap_or("consumer");
         let request = JoinRequest {
             group,
             member_id: member.member_id,
             instance_id: member.instance_id,
             client_id: label.into(),
             client_host: "/127.0.0.1".into(),
-            session_timeout_ms: words.number("session", 10) * 1000,
-            rebalance_timeout_ms: words.number("rebalance", 60) * 1000,
+            session_timeout_ms: args.number("session", 10) * 1000,
+            rebalance_timeout_ms: args.number("rebalance", 60) * 1000,
             protocol_type: protocol_type.into(),
-            protocols: protocols(words, protocol_type),
+            protocols: protocols(args, protocol_type),
             require_member_id: version >= 4,
             supports_skip_assignment: version >= 9,
-            fresh_id: self.fresh,
-            room_bytes: words.get("room").map_or(usize::MAX, |it| it.parse().expect("a number")),
+            random_id: self.id_counter,
+            available_bytes: args
+                .get("room")
+                .map_or(usize::MAX, |it| it.parse().expect("a number")),
         };
         self.send(label, "join", Request::Join(request));
     }
 
-    fn sync(&mut self, words: &Words<'_>, group: Arc<str>) {
-        let member = self.member(words);
-        let assigned = words.pairs().filter_map(|(key, value)| {
+    fn sync(&mut self, args: &Args<'_>, group: Arc<str>) {
+        let member = self.member(args);
+        let assigned = args.pairs().filter_map(|(key, value)| {
             let id = Arc::clone(&self.clients.get(key)?.member_id);
             Some((id, Bytes::copy_from_slice(value.as_bytes())))
         });
@@ -329,27 +332,28 @@ impl Run {
         let request = SyncRequest {
             group,
             member,
-            protocol_type: words.get("type").map(Arc::from),
-            protocol_name: words.get("protocol").map(Arc::from),
+            protocol_type: args.get("type").map(Arc::from),
+            protocol_name: args.get("protocol").map(Arc::from),
             assignments,
         };
-        self.send(words.0[0], "sync", Request::Sync(request));
+        self.send(args.0[0], "sync", Request::Sync(request));
     }
 
-    fn leave(&mut self, words: &Words<'_>, group: Arc<str>) {
+    fn leave(&mut self, args: &Args<'_>, group: Arc<str>) {
         let mut members = Vec::new();
-        for word in &words.0 {
+        for word in &args.0 {
             match word.split_once('=') {
                 Some(("instance", instance)) => members.push(LeavingMember {
                     member_id: Arc::from(""),
                     instance_id: Some(instance.into()),
                 }),
                 Some(("id", id)) => {
-                    members.push(LeavingMember { member_id: self.real_id(id), instance_id: None });
+                    members
+                        .push(LeavingMember { member_id: self.resolve_id(id), instance_id: None });
                 }
                 Some(_) => {}
                 None => {
-                    let client = self.client(&Words(vec![word]));
+                    let client = self.client(&Args(vec![word]));
                     members.push(LeavingMember {
                         member_id: Arc::clone(&client.member_id),
                         instance_id: client.instance.clone(),
@@ -357,26 +361,26 @@ impl Run {
                 }
             }
         }
-        self.send(words.0[0], "leave", Request::Leave(LeaveRequest { group, members }));
+        self.send(args.0[0], "leave", Request::Leave(LeaveRequest { group, members }));
     }
 
-    fn commit(&mut self, words: &Words<'_>, group: Arc<str>) {
-        let member = self.member(words);
-        let metadata: Arc<str> = words.get("meta").unwrap_or("").into();
-        let offsets = words.offsets().into_iter().map(|(partition, offset)| OffsetToCommit {
+    fn commit(&mut self, args: &Args<'_>, group: Arc<str>) {
+        let member = self.member(args);
+        let metadata: Arc<str> = args.get("meta").unwrap_or("").into();
+        let offsets = args.offsets().into_iter().map(|(partition, offset)| OffsetToCommit {
             partition,
-            topic_id: words.get("topic").map_or(TopicId::ZERO, topic_id),
+            topic_id: args.get("topic").map_or(TopicId::ZERO, topic_id),
             offset,
-            leader_epoch: words.number("epoch", -1),
+            leader_epoch: args.number("epoch", -1),
             metadata: Arc::clone(&metadata),
         });
-        let retention_ms = words.get("keep").map(|s| s.parse::<i64>().expect("seconds") * 1000);
+        let retention_ms = args.get("keep").map(|s| s.parse::<i64>().expect("seconds") * 1000);
         let request = CommitRequest { group, member, retention_ms, offsets: offsets.collect() };
-        self.send(words.0[0], "commit", Request::Commit(request));
+        self.send(args.0[0], "commit", Request::Commit(request));
     }
 
-    fn reset(&mut self, words: &Words<'_>, group: Arc<str>) {
-        let targets = words.offsets().into_iter().map(|(partition, offset)| ResetTarget {
+    fn reset(&mut self, args: &Args<'_>, group: Arc<str>) {
+        let targets = args.offsets().into_iter().map(|(partition, offset)| ResetTarget {
             partition,
             topic_id: TopicId::ZERO,
             offset,
@@ -385,47 +389,52 @@ impl Run {
         });
         let request = ResetRequest {
             group,
-            token: words.0[0].into(),
-            mode: if words.get("mode") == Some("fence") {
+            token: args.0[0].into(),
+            mode: if args.get("mode") == Some("fence") {
                 ResetMode::Fence
             } else {
                 ResetMode::Fail
             },
-            must_exist: words.get("exists") == Some("must"),
-            expected_generation: words.get("gen").map(|g| g.parse().expect("a generation")),
+            must_exist: args.get("exists") == Some("must"),
+            expected_generation: args.get("gen").map(|g| g.parse().expect("a generation")),
             targets: targets.collect(),
         };
         self.send("-", "reset", Request::Reset(request));
     }
 
-    fn fetch(&mut self, words: &Words<'_>, group: &str) {
-        let these = words.partitions();
-        let id = words.get("topic").map_or(TopicId::ZERO, topic_id);
-        let wanted = if these.is_empty() {
-            OffsetsWanted::All
+    fn fetch(&mut self, args: &Args<'_>, group: &str) {
+        let partitions = args.partitions();
+        let id = args.get("topic").map_or(TopicId::ZERO, topic_id);
+        let selection = if partitions.is_empty() {
+            OffsetSelection::All
         } else {
-            OffsetsWanted::These(these.into_iter().map(|partition| (partition, id)).collect())
+            OffsetSelection::Partitions(
+                partitions.into_iter().map(|partition| (partition, id)).collect(),
+            )
         };
-        for found in self.groups.fetch_offsets(group, &wanted) {
+        for offset in self.groups.fetch_offsets(group, &selection) {
             let line = format!(
                 "{} = {} epoch={} meta={:?}",
-                found.partition, found.offset, found.leader_epoch, &*found.metadata
+                offset.partition, offset.offset, offset.leader_epoch, &*offset.metadata
             );
-            self.say(&line);
+            self.print_line(&line);
         }
-        if !self.groups.is_stable(group, &wanted) {
-            self.say("not stable");
+        if !self.groups.is_stable(group, &selection) {
+            self.print_line("not stable");
         }
     }
 
     fn describe(&mut self, group: &str) {
-        let Some(is) = self.groups.describe(group) else { return self.say("none") };
+        let Some(description) = self.groups.describe(group) else { return self.print_line("none") };
         let line = format!(
             "{} gen={} type={:?} protocol={:?}",
-            is.state, is.generation, &*is.protocol_type, &*is.protocol_name
+            description.state,
+            description.generation,
+            &*description.protocol_type,
+            &*description.protocol_name
         );
-        self.say(&line);
-        for member in is.members {
+        self.print_line(&line);
+        for member in description.members {
             let line = format!(
                 "{} instance={:?} metadata={}B assignment={:?}",
                 member.member_id,
@@ -433,24 +442,24 @@ impl Run {
                 member.metadata.len(),
                 member.assignment
             );
-            self.say(&line);
+            self.print_line(&line);
         }
-        if let Some(reset) = is.last_reset {
+        if let Some(reset) = description.last_reset {
             let overwritten: Vec<_> =
                 reset.result.overwritten.iter().map(ToString::to_string).collect();
             let line = format!("reset {} overwritten={overwritten:?}", reset.token);
-            self.say(&line);
+            self.print_line(&line);
         }
     }
 
-    fn tombstones(&mut self, act: impl Fn(&mut Groups, Now) -> (Effects, bool)) {
+    fn run_until_done(&mut self, step: impl Fn(&mut Groups, Now) -> (Effects, bool)) {
         loop {
-            let (effects, more) = act(&mut self.groups, self.now);
-            self.show(effects);
+            let (effects, more) = step(&mut self.groups, self.now);
+            self.apply_effects(effects);
             if !more {
                 return;
             }
-            self.say("and more");
+            self.print_line("and more");
         }
     }
 
@@ -459,30 +468,30 @@ impl Run {
         let mut open: Vec<_> = std::mem::take(&mut self.tokens).into_values().collect();
         open.sort();
         for (client, verb) in open {
-            self.say(&format!("{client} {verb}: NOT_COORDINATOR"));
+            self.print_line(&format!("{client} {verb}: NOT_COORDINATOR"));
         }
         for record in &self.log {
             self.groups.apply(record).expect("our own records");
         }
-        self.behind = 0;
-        let effects = self.groups.loaded(self.now);
-        self.show(effects);
+        self.uncommitted_batches = 0;
+        let effects = self.groups.finish_loading(self.now);
+        self.apply_effects(effects);
     }
 
     fn commit_batches(&mut self) {
-        for _ in 0..std::mem::take(&mut self.behind) {
-            self.groups.committed();
+        for _ in 0..std::mem::take(&mut self.uncommitted_batches) {
+            self.groups.mark_committed();
         }
     }
 
-    fn show(&mut self, effects: Effects) {
-        self.behind += usize::from(!effects.records.is_empty());
+    fn apply_effects(&mut self, effects: Effects) {
+        self.uncommitted_batches += usize::from(!effects.records.is_empty());
         if !self.is_stalled {
             self.commit_batches();
         }
         for record in effects.records {
             let line = format!("log: {}", print_record(&record));
-            self.say(&line);
+            self.print_line(&line);
             self.log.push(record);
         }
         for (token, reply) in effects.replies {
@@ -498,7 +507,7 @@ impl Run {
                 }
             }
             let line = format!("{client} {verb}: {}", print_reply(&reply));
-            self.say(&line);
+            self.print_line(&line);
         }
     }
 }
@@ -512,14 +521,14 @@ fn error(error: Option<GroupError>) -> String {
 }
 
 fn per_partition(partitions: &[(TopicPartition, Option<GroupError>)]) -> String {
-    let each = partitions.iter().map(|(partition, e)| format!("{partition} {}", error(*e)));
-    each.collect::<Vec<_>>().join(", ")
+    let items = partitions.iter().map(|(partition, e)| format!("{partition} {}", error(*e)));
+    items.collect::<Vec<_>>().join(", ")
 }
 
 fn print_reply(reply: &Reply) -> String {
     match reply {
         Reply::Join(join) => {
-            let Some(refused) = join.error else {
+            let Some(code) = join.error else {
                 let members: Vec<_> = join.members.iter().map(|m| m.member_id.as_ref()).collect();
                 let skip = if join.skip_assignment { " skip" } else { "" };
                 return format!(
@@ -531,22 +540,22 @@ fn print_reply(reply: &Reply) -> String {
                     members.join("+"),
                 );
             };
-            format!("{refused} {}", join.member_id)
+            format!("{code} {}", join.member_id)
         }
         Reply::Sync(Ok(sync)) => format!("{:?}", sync.assignment),
-        Reply::Sync(Err(refused)) => refused.to_string(),
-        Reply::DeleteGroup(done) => error(done.err()),
+        Reply::Sync(Err(code)) => code.to_string(),
+        Reply::DeleteGroup(result) => error(result.err()),
         Reply::Leave(leave) => {
-            let each = leave.members.iter().map(|(member, e)| {
+            let items = leave.members.iter().map(|(member, e)| {
                 let name = member.instance_id.as_ref().filter(|_| member.member_id.is_empty());
                 format!("{} {}", name.unwrap_or(&member.member_id), error(*e))
             });
-            let top = leave.error.map(|e| e.to_string());
-            top.unwrap_or_else(|| each.collect::<Vec<_>>().join(", "))
+            let group_error = leave.error.map(|e| e.to_string());
+            group_error.unwrap_or_else(|| items.collect::<Vec<_>>().join(", "))
         }
-        Reply::Commit(done) => per_partition(&done.partitions),
-        Reply::DeleteOffsets(Ok(done)) => per_partition(&done.partitions),
-        Reply::DeleteOffsets(Err(refused)) | Reply::Reset(Err(refused)) => refused.to_string(),
+        Reply::Commit(result) => per_partition(&result.partitions),
+        Reply::DeleteOffsets(Ok(result)) => per_partition(&result.partitions),
+        Reply::DeleteOffsets(Err(code)) | Reply::Reset(Err(code)) => code.to_string(),
         Reply::ConsumerHeartbeat(_) | Reply::StreamsHeartbeat(_) | Reply::Share => {
             unreachable!("scripts use the classic protocol")
         }
@@ -570,16 +579,18 @@ fn read_record(record: &EncodedRecord) -> Result<String, DecodeError> {
     let name = key.str(false)?;
     let mut value = record.value.clone().map(Reader::new);
     let version = value.as_mut().map(Reader::i16).transpose()?.unwrap_or(-1);
-    let gone = || "gone".to_owned();
+    let tombstone = || "gone".to_owned();
     match kind {
         1 => {
             let (topic, partition) = (key.str(false)?, key.i32()?);
             let value = value.map(|mut r| OffsetCommitValue::decode_exact(r.take_rest(), version));
             let id = record.topic_id;
-            let of = format!(" topic={}", u128::from_be_bytes(id.0));
-            let of = if id.is_zero() { "" } else { of.as_str() };
-            let value = value.transpose()?.map(|value| format!("{} v{version}{of}", value.offset));
-            Ok(format!("{name} {topic}-{partition} = {}", value.unwrap_or_else(gone)))
+            let topic_suffix = format!(" topic={}", u128::from_be_bytes(id.0));
+            let topic_suffix = if id.is_zero() { "" } else { topic_suffix.as_str() };
+            let value = value
+                .transpose()?
+                .map(|value| format!("{} v{version}{topic_suffix}", value.offset));
+            Ok(format!("{name} {topic}-{partition} = {}", value.unwrap_or_else(tombstone)))
         }
         2 => {
             let value = value.map(|mut r| GroupMetadataValue::decode_exact(r.take_rest(), version));
@@ -588,7 +599,7 @@ fn read_record(record: &EncodedRecord) -> Result<String, DecodeError> {
                 let members = members.map(|m| format!("{}={:?}", m.member_id, m.assignment));
                 format!("gen={} [{}]", value.generation, members.collect::<Vec<_>>().join(" "))
             });
-            Ok(format!("{name} {}", value.unwrap_or_else(gone)))
+            Ok(format!("{name} {}", value.unwrap_or_else(tombstone)))
         }
         10_000 => {
             let token = key.str(false)?;

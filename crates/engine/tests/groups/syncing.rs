@@ -37,7 +37,7 @@ fn followers_wait_for_the_leader() {
 }
 
 #[test]
-fn a_member_that_the_leader_forgot_gets_nothing() {
+fn member_missing_from_the_assignment_gets_an_empty_one() {
     check(
         "
         config delay=1
@@ -66,7 +66,7 @@ fn a_member_that_the_leader_forgot_gets_nothing() {
 }
 
 #[test]
-fn a_sync_is_checked() {
+fn sync_validates_member_generation_and_protocol() {
     check(
         "
         config delay=1
@@ -110,7 +110,7 @@ fn a_sync_is_checked() {
 }
 
 #[test]
-fn a_new_member_ends_parked_syncs() {
+fn new_member_fails_pending_syncs() {
     check(
         "
         config delay=1
@@ -140,7 +140,7 @@ fn a_new_member_ends_parked_syncs() {
 }
 
 #[test]
-fn a_sync_sent_twice_answers_the_first() {
+fn repeated_sync_fails_the_first_request() {
     check(
         "
         config delay=1
@@ -172,7 +172,7 @@ fn a_sync_sent_twice_answers_the_first() {
 }
 
 #[test]
-fn those_who_never_sync_are_out_after_the_rebalance_timeout() {
+fn members_that_never_sync_are_removed_after_the_rebalance_timeout() {
     check(
         "
         config delay=1
@@ -206,7 +206,7 @@ fn those_who_never_sync_are_out_after_the_rebalance_timeout() {
 }
 
 #[test]
-fn a_leader_that_never_syncs_is_out() {
+fn leader_that_never_syncs_is_removed() {
     check(
         "
         config delay=1
@@ -234,7 +234,7 @@ fn a_leader_that_never_syncs_is_out() {
 }
 
 #[test]
-fn a_group_that_no_batch_can_hold_starts_over() {
+fn assignment_larger_than_a_batch_fails_the_sync() {
     let long = "x".repeat(600);
     let script = "
             config delay=0 batch=500

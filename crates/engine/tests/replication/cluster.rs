@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use config::{Properties, Settings};
 use engine::metadata::{
-    AlterPartition, Controller, Decision, Election, Heartbeat, Image, NewTopic, Reassignment,
+    AlterPartition, Controller, Decision, ElectionType, Heartbeat, Image, NewTopic, Reassignment,
     Record, Registration,
 };
 use engine::{BrokerId, Now, Offset};
 
-use super::node::{Answered, Disk, Fetch, MIN_ISR, Node, Process, Role};
+use super::node::{Disk, Fetch, FetchResponse, MIN_ISR, Node, Process, Role};
 
 /// What the model leaves out on purpose, to see that somebody notices.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -18,17 +18,17 @@ pub(crate) enum Fault {
     #[default]
     None,
     /// A machine that crashed says that its log is whole.
-    ForgetsTheBoot,
+    IgnoresBootId,
     /// A process takes its role from metadata that speak of the one before.
-    TrustsOldMetadata,
+    TrustsStaleMetadata,
     /// A lost answer to a proposal is taken for a refusal.
-    TakesSilenceForRefusal,
+    TreatsTimeoutAsRejection,
     /// A proposal that was taken and made somebody else the leader is taken for refused.
-    TakesAnotherLeaderForRefusal,
+    TreatsLeaderChangeAsRejection,
     /// A follower names the newest epoch that it knows, which may have no records.
-    NamesEmptyEpochs,
+    FetchesWithEmptyEpoch,
     /// A machine crashes before the one that crashed last is back.
-    TwoMachines,
+    OverlappingCrashes,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -38,40 +38,40 @@ pub(crate) enum Event {
     /// At the leader that the controller knows.
     ProduceAtLeader,
     /// A Fetch and its answer, without delay.
-    Copy(usize),
+    Replicate(usize),
     /// For a moment everything works.
-    Work,
+    HealthyRound,
     SendFetch(usize),
-    AnswerFetch(usize, usize),
-    TakeFetched(usize),
+    HandleFetch(usize, usize),
+    HandleFetchResponse(usize),
     LoseFetch(usize),
-    Follow(usize, usize),
+    ApplyMetadata(usize, usize),
     Propose(usize),
-    Decide(usize, bool),
-    GiveUp(usize),
+    HandleProposal(usize, bool),
+    TimeOutProposal(usize),
     Start(usize),
     Register(usize),
-    Beat(usize),
-    Leave(usize),
-    Silence(usize),
+    Heartbeat(usize),
+    ControlledShutdown(usize),
+    Fence(usize),
     Kill(usize),
     CrashMachine(usize),
     LoseDisk(usize),
     Flush(usize),
-    Prefer,
-    Move(usize, usize, usize),
+    ElectPreferred,
+    Reassign(usize, usize, usize),
     /// The leader's replica is to go, and does when the proposal that is under way is taken; before it hears what
     /// the metadata say, there is another record, which those have that were in sync until then.
-    MoveLeader,
+    RemoveLeader,
     /// While the leader proposes who is in sync, something else changes, of which it hears first: replicas move.
-    MoveMeanwhile(usize),
+    ReassignDuringProposal(usize),
     /// The same, and what changes is that a machine crashes and is back.
-    CrashMeanwhile(usize),
-    Pass,
+    CrashDuringProposal(usize),
+    AdvanceTime,
 }
 
 /// A proposal on its way to the controller.
-struct Asked {
+struct PendingProposal {
     leader: BrokerId,
     incarnation: u64,
     broker_epoch: i64,
@@ -87,49 +87,51 @@ pub(crate) struct Cluster {
     decisions: Vec<Vec<Record>>,
     pub(crate) nodes: Vec<Node>,
     fetches: Vec<Fetch>,
-    answers: Vec<Answered>,
-    asked: Vec<Asked>,
+    fetch_responses: Vec<FetchResponse>,
+    proposals: Vec<PendingProposal>,
     pub(crate) acked: Vec<(Offset, u64)>,
     /// The highest watermark that consumers were told.
-    pub(crate) told: Offset,
+    pub(crate) max_high_watermark: Offset,
     fault: Fault,
-    names: u64,
+    id_counter: u64,
     now: Now,
 }
 
-const QUEUE_MAX: usize = 6;
+const MAX_QUEUED: usize = 6;
 
 impl Cluster {
     pub(crate) fn new(fault: Fault) -> Self {
-        let fixed = Properties::from([("min.insync.replicas".to_owned(), MIN_ISR.to_string())]);
-        let node = |id| Node { id, disk: Disk::default(), process: None, is_suspect: false };
+        let properties =
+            Properties::from([("min.insync.replicas".to_owned(), MIN_ISR.to_string())]);
+        let node =
+            |id| Node { id, disk: Disk::default(), process: None, may_have_lost_records: false };
         let mut cluster = Self {
-            settings: Settings::resolve(fixed).unwrap(),
+            settings: Settings::resolve(properties).unwrap(),
             image: Image::default(),
             decisions: Vec::new(),
             nodes: (0..4).map(|id| node(BrokerId(id))).collect(),
             fetches: Vec::new(),
-            answers: Vec::new(),
-            asked: Vec::new(),
+            fetch_responses: Vec::new(),
+            proposals: Vec::new(),
             acked: Vec::new(),
-            told: 0,
+            max_high_watermark: 0,
             fault,
-            names: 0,
+            id_counter: 0,
             now: Now { wall_ms: 0, tick: Duration::ZERO },
         };
-        for at in 0..4 {
-            cluster.bring_up(at);
+        for node_index in 0..4 {
+            cluster.bring_up(node_index);
         }
         let topic = NewTopic {
             name: "t".to_owned(),
             partitions: 1,
             replication_factor: 3,
-            dice: [1, 0],
+            random_bits: [1, 0],
             ..NewTopic::default()
         };
         let created = cluster.decide(|c| c.create_topics(vec![topic], false));
         assert!(created[0].1.is_ok());
-        cluster.happen(Event::Work);
+        cluster.apply(Event::HealthyRound);
         cluster
     }
 
@@ -143,179 +145,186 @@ impl Cluster {
         reply
     }
 
-    fn name(&mut self) -> u64 {
-        self.names += 1;
-        self.names
+    fn next_id(&mut self) -> u64 {
+        self.id_counter += 1;
+        self.id_counter
     }
 
     /// Starts, registers, and catches up.
-    fn bring_up(&mut self, at: usize) {
-        self.happen(Event::Start(at));
-        self.happen(Event::Register(at));
-        self.happen(Event::Follow(at, usize::MAX));
-        self.happen(Event::Beat(at));
-        self.happen(Event::Follow(at, usize::MAX));
+    fn bring_up(&mut self, node_index: usize) {
+        self.apply(Event::Start(node_index));
+        self.apply(Event::Register(node_index));
+        self.apply(Event::ApplyMetadata(node_index, usize::MAX));
+        self.apply(Event::Heartbeat(node_index));
+        self.apply(Event::ApplyMetadata(node_index, usize::MAX));
     }
 
-    pub(crate) fn happen(&mut self, event: Event) {
+    pub(crate) fn apply(&mut self, event: Event) {
         match event {
-            Event::Produce(at) => {
-                let value = self.name();
-                self.nodes[at].produce(value);
+            Event::Produce(node_index) => {
+                let value = self.next_id();
+                self.nodes[node_index].produce(value);
             }
             Event::ProduceAtLeader => {
                 let leader = self.image.partition("t", 0).unwrap().leader;
-                let at = leader.map(|id| usize::try_from(id.0).unwrap());
-                if let Some(at) = at {
-                    self.happen(Event::Produce(at));
+                let node_index = leader.map(|id| usize::try_from(id.0).unwrap());
+                if let Some(node_index) = node_index {
+                    self.apply(Event::Produce(node_index));
                 }
             }
-            Event::Copy(at) => {
-                if let Some(fetch) = self.fetch_of(at) {
+            Event::Replicate(node_index) => {
+                if let Some(fetch) = self.fetch_request(node_index) {
                     let to = usize::try_from(fetch.to.0).unwrap();
-                    if let Some(answer) = self.nodes[to].answer(fetch, 3, self.now) {
-                        self.nodes[at].take(answer, self.now);
+                    if let Some(response) = self.nodes[to].handle_fetch(fetch, 3, self.now) {
+                        self.nodes[node_index].handle_fetch_response(response, self.now);
                     }
                 }
             }
-            Event::Work => {
-                for at in 0..4 {
-                    self.happen(Event::Follow(at, usize::MAX));
-                    self.happen(Event::ProduceAtLeader);
+            Event::HealthyRound => {
+                for node_index in 0..4 {
+                    self.apply(Event::ApplyMetadata(node_index, usize::MAX));
+                    self.apply(Event::ProduceAtLeader);
                 }
-                for at in (0..4).chain(0..4) {
-                    self.happen(Event::Copy(at));
+                for node_index in (0..4).chain(0..4) {
+                    self.apply(Event::Replicate(node_index));
                 }
             }
-            Event::SendFetch(at) => {
-                if self.fetches.len() < QUEUE_MAX {
-                    let fetch = self.fetch_of(at);
+            Event::SendFetch(node_index) => {
+                if self.fetches.len() < MAX_QUEUED {
+                    let fetch = self.fetch_request(node_index);
                     self.fetches.extend(fetch);
                 }
             }
-            Event::AnswerFetch(which, max) => self.answer_fetch(which, max),
-            Event::TakeFetched(which) => {
-                if !self.answers.is_empty() {
-                    let answer = self.answers.remove(which % self.answers.len());
-                    let from = usize::try_from(answer.fetch.from.0).unwrap();
-                    self.nodes[from].take(answer, self.now);
+            Event::HandleFetch(slot, max) => self.handle_fetch(slot, max),
+            Event::HandleFetchResponse(slot) => {
+                if !self.fetch_responses.is_empty() {
+                    let response = self.fetch_responses.remove(slot % self.fetch_responses.len());
+                    let from = usize::try_from(response.fetch.from.0).unwrap();
+                    self.nodes[from].handle_fetch_response(response, self.now);
                 }
             }
-            Event::LoseFetch(which) => {
+            Event::LoseFetch(slot) => {
                 if !self.fetches.is_empty() {
-                    self.fetches.remove(which % self.fetches.len());
+                    self.fetches.remove(slot % self.fetches.len());
                 }
             }
-            Event::Follow(at, decisions) => self.follow(at, decisions),
-            Event::Propose(at) => self.propose(at),
-            Event::Decide(which, is_heard) => self.answer_proposal(which, is_heard),
-            Event::GiveUp(which) => {
-                if !self.asked.is_empty() {
-                    let which = which % self.asked.len();
-                    self.tell_leader(which, None);
+            Event::ApplyMetadata(node_index, decisions) => {
+                self.apply_metadata(node_index, decisions)
+            }
+            Event::Propose(node_index) => self.propose(node_index),
+            Event::HandleProposal(slot, is_delivered) => self.handle_proposal(slot, is_delivered),
+            Event::TimeOutProposal(slot) => {
+                if !self.proposals.is_empty() {
+                    let slot = slot % self.proposals.len();
+                    self.complete_proposal(slot, None);
                 }
             }
-            Event::Start(at) => self.start(at),
-            Event::Register(at) => self.register(at),
-            Event::Beat(at) => self.beat(at, false),
-            Event::Leave(at) => self.beat(at, true),
-            Event::Silence(at) => {
-                let id = BrokerId(i32::try_from(at).unwrap());
+            Event::Start(node_index) => self.start(node_index),
+            Event::Register(node_index) => self.register(node_index),
+            Event::Heartbeat(node_index) => self.send_heartbeat(node_index, false),
+            Event::ControlledShutdown(node_index) => self.send_heartbeat(node_index, true),
+            Event::Fence(node_index) => {
+                let id = BrokerId(i32::try_from(node_index).unwrap());
                 if let Some(epoch) = self.image.broker(id).map(|broker| broker.epoch) {
                     self.decide(|c| c.fence_broker(id, epoch, true)).unwrap();
                 }
             }
-            Event::Kill(at) => self.nodes[at].process = None,
+            Event::Kill(node_index) => self.nodes[node_index].process = None,
             Event::CrashMachine(_) if !self.may_crash() => {}
-            Event::CrashMachine(at) => {
-                self.nodes[at].disk.crash();
-                self.crashed(at);
+            Event::CrashMachine(node_index) => {
+                self.nodes[node_index].disk.crash();
+                self.mark_crashed(node_index);
             }
-            Event::LoseDisk(at) if !self.may_lose_disk(at) => {}
-            Event::LoseDisk(at) => {
-                let directory = self.nodes[at].disk.directory + 1;
-                let whole_under = -1;
-                self.nodes[at].disk = Disk { directory, whole_under, ..Disk::default() };
-                self.crashed(at);
+            Event::LoseDisk(node_index) if !self.may_lose_disk(node_index) => {}
+            Event::LoseDisk(node_index) => {
+                let directory = self.nodes[node_index].disk.directory + 1;
+                let previous_broker_epoch = -1;
+                self.nodes[node_index].disk =
+                    Disk { directory, previous_broker_epoch, ..Disk::default() };
+                self.mark_crashed(node_index);
             }
-            Event::Flush(at) => self.nodes[at].disk.flush(),
-            Event::Prefer => {
-                self.decide(|c| c.elect_leaders(Election::Preferred, None));
+            Event::Flush(node_index) => self.nodes[node_index].disk.flush(),
+            Event::ElectPreferred => {
+                self.decide(|c| c.elect_leaders(ElectionType::Preferred, None));
             }
-            Event::Move(at, to, len) => {
-                let ids = (0..2 + len).map(|step| (at + step * to) % 4);
+            Event::Reassign(node_index, to, len) => {
+                let ids = (0..2 + len).map(|step| (node_index + step * to) % 4);
                 let replicas = ids.map(|id| i32::try_from(id).unwrap()).collect();
                 let (topic, index) = ("t".to_owned(), 0);
-                let asked = Reassignment { topic, index, replicas: (len < 2).then_some(replicas) };
-                self.decide(|c| c.alter_reassignments(vec![asked], true));
+                let pending =
+                    Reassignment { topic, index, replicas: (len < 2).then_some(replicas) };
+                self.decide(|c| c.alter_reassignments(vec![pending], true));
             }
-            Event::MoveLeader => self.move_leader(),
-            Event::MoveMeanwhile(to) => {
-                self.overtake(|it, leader| it.happen(Event::Move(leader, to, 1)));
+            Event::RemoveLeader => self.remove_leader(),
+            Event::ReassignDuringProposal(to) => {
+                self.during_proposal(|it, leader| it.apply(Event::Reassign(leader, to, 1)));
             }
-            Event::CrashMeanwhile(at) => self.overtake(|it, _| {
-                it.happen(Event::CrashMachine(at));
-                it.bring_up(at);
+            Event::CrashDuringProposal(node_index) => self.during_proposal(|it, _| {
+                it.apply(Event::CrashMachine(node_index));
+                it.bring_up(node_index);
             }),
-            Event::Pass => self.now.tick += Duration::from_millis(300),
+            Event::AdvanceTime => self.now.tick += Duration::from_millis(300),
         }
-        for at in 0..self.nodes.len() {
-            let acked = self.nodes[at].acknowledge();
+        for node_index in 0..self.nodes.len() {
+            let acked = self.nodes[node_index].acknowledge();
             self.acked.extend(acked);
-            self.told = self.told.max(self.watermark_at(at).unwrap_or(0));
+            self.max_high_watermark =
+                self.max_high_watermark.max(self.served_high_watermark(node_index).unwrap_or(0));
         }
     }
 
     /// What consumers are told who ask this broker, if it leads. One that is fenced may go on for what is left of
     /// its lease, which has no clock here.
-    pub(crate) fn watermark_at(&self, at: usize) -> Option<Offset> {
-        let node = &self.nodes[at];
-        let Role::Leader(progress) = &node.process.as_ref()?.role else { return None };
+    pub(crate) fn served_high_watermark(&self, node_index: usize) -> Option<Offset> {
+        let node = &self.nodes[node_index];
+        let Role::Leader(leader_state) = &node.process.as_ref()?.role else { return None };
         let is_fenced = self.image.broker(node.id)?.fenced;
-        (!is_fenced && progress.knows_watermark()).then_some(node.disk.watermark)
+        (!is_fenced && leader_state.is_high_watermark_known()).then_some(node.disk.high_watermark)
     }
 
-    fn fetch_of(&self, at: usize) -> Option<Fetch> {
-        let mut fetch = self.nodes[at].fetch(self.now)?;
-        if self.fault == Fault::NamesEmptyEpochs {
-            fetch.last_epoch = self.nodes[at].disk.epochs.latest().map(|latest| latest.epoch);
+    fn fetch_request(&self, node_index: usize) -> Option<Fetch> {
+        let mut fetch = self.nodes[node_index].fetch(self.now)?;
+        if self.fault == Fault::FetchesWithEmptyEpoch {
+            fetch.last_epoch =
+                self.nodes[node_index].disk.epochs.latest().map(|latest| latest.epoch);
         }
         Some(fetch)
     }
 
-    fn answer_fetch(&mut self, which: usize, max: usize) {
-        if self.fetches.is_empty() || self.answers.len() >= QUEUE_MAX {
+    fn handle_fetch(&mut self, slot: usize, max: usize) {
+        if self.fetches.is_empty() || self.fetch_responses.len() >= MAX_QUEUED {
             return;
         }
-        let fetch = self.fetches.remove(which % self.fetches.len());
+        let fetch = self.fetches.remove(slot % self.fetches.len());
         let to = usize::try_from(fetch.to.0).unwrap();
-        self.answers.extend(self.nodes[to].answer(fetch, max, self.now));
+        self.fetch_responses.extend(self.nodes[to].handle_fetch(fetch, max, self.now));
     }
 
-    fn follow(&mut self, at: usize, decisions: usize) {
-        let node = &mut self.nodes[at];
+    fn apply_metadata(&mut self, node_index: usize, decisions: usize) {
+        let node = &mut self.nodes[node_index];
         for _ in 0..decisions {
             let Some(process) = &mut node.process else { return };
             let Some(records) = self.decisions.get(process.applied) else { return };
             records.iter().for_each(|record| process.image.apply(record));
             process.applied += 1;
-            node.follow_metadata(self.fault == Fault::TrustsOldMetadata);
+            node.apply_role(self.fault == Fault::TrustsStaleMetadata);
         }
     }
 
-    fn propose(&mut self, at: usize) {
+    fn propose(&mut self, node_index: usize) {
         let topic_id = self.image.topic("t").unwrap().id;
         // It asks again when it has an answer, or waits for none any more.
-        let node = &self.nodes[at];
-        let waits = |asked: &Asked| {
+        let node = &self.nodes[node_index];
+        let is_pending = |pending: &PendingProposal| {
             let incarnation = node.process.as_ref().map(|process| process.incarnation);
-            asked.is_awaited && (asked.leader, Some(asked.incarnation)) == (node.id, incarnation)
+            pending.is_awaited
+                && (pending.leader, Some(pending.incarnation)) == (node.id, incarnation)
         };
-        if self.asked.iter().any(waits) {
+        if self.proposals.iter().any(is_pending) {
             return;
         }
-        let Some(proposal) = self.nodes[at].propose(self.now) else { return };
-        let process = self.nodes[at].process.as_ref().unwrap();
+        let Some(proposal) = self.nodes[node_index].propose(self.now) else { return };
+        let process = self.nodes[node_index].process.as_ref().unwrap();
         let request = AlterPartition {
             topic_id,
             index: 0,
@@ -323,115 +332,117 @@ impl Cluster {
             partition_epoch: proposal.partition_epoch,
             isr: proposal.isr,
         };
-        self.asked.push(Asked {
-            leader: self.nodes[at].id,
+        self.proposals.push(PendingProposal {
+            leader: self.nodes[node_index].id,
             incarnation: process.incarnation,
             broker_epoch: process.broker_epoch.unwrap_or(-1),
             request,
             is_awaited: true,
         });
-        if self.asked.len() > QUEUE_MAX {
-            self.tell_leader(0, None);
-            self.asked.remove(0);
+        if self.proposals.len() > MAX_QUEUED {
+            self.complete_proposal(0, None);
+            self.proposals.remove(0);
         }
     }
 
     /// Something happens while a proposal of the leader is under way, and is followed by a record, which those
     /// have that are in sync without the proposal.
-    fn overtake(&mut self, by: impl FnOnce(&mut Self, usize)) {
+    fn during_proposal(&mut self, action: impl FnOnce(&mut Self, usize)) {
         let Some(leader) = self.image.partition("t", 0).unwrap().leader else { return };
-        let at = usize::try_from(leader.0).unwrap();
-        self.happen(Event::Propose(at));
-        by(self, at);
-        self.happen(Event::Follow(at, usize::MAX));
-        self.happen(Event::ProduceAtLeader);
+        let node_index = usize::try_from(leader.0).unwrap();
+        self.apply(Event::Propose(node_index));
+        action(self, node_index);
+        self.apply(Event::ApplyMetadata(node_index, usize::MAX));
+        self.apply(Event::ProduceAtLeader);
         let in_sync = self.image.partition("t", 0).unwrap().isr.clone();
         for id in in_sync.repeat(2) {
-            self.happen(Event::Copy(usize::try_from(id.0).unwrap()));
+            self.apply(Event::Replicate(usize::try_from(id.0).unwrap()));
         }
     }
 
-    fn move_leader(&mut self) {
-        let place = self.image.partition("t", 0).unwrap().clone();
-        let Some(leader) = place.leader else { return };
+    fn remove_leader(&mut self) {
+        let partition = self.image.partition("t", 0).unwrap().clone();
+        let Some(leader) = partition.leader else { return };
         // One replica alone may lose what it has not flushed.
-        if place.replicas.len() < 3 {
+        if partition.replicas.len() < 3 {
             return;
         }
-        let at = usize::try_from(leader.0).unwrap();
-        let others = place.replicas.iter().filter(|id| **id != leader).map(|id| id.0).collect();
+        let node_index = usize::try_from(leader.0).unwrap();
+        let others = partition.replicas.iter().filter(|id| **id != leader).map(|id| id.0).collect();
         let (topic, index) = ("t".to_owned(), 0);
-        let asked = Reassignment { topic, index, replicas: Some(others) };
-        self.decide(|c| c.alter_reassignments(vec![asked], true));
-        self.happen(Event::Follow(at, usize::MAX));
-        for id in place.replicas.repeat(2) {
-            self.happen(Event::Copy(usize::try_from(id.0).unwrap()));
+        let pending = Reassignment { topic, index, replicas: Some(others) };
+        self.decide(|c| c.alter_reassignments(vec![pending], true));
+        self.apply(Event::ApplyMetadata(node_index, usize::MAX));
+        for id in partition.replicas.repeat(2) {
+            self.apply(Event::Replicate(usize::try_from(id.0).unwrap()));
         }
-        self.happen(Event::Propose(at));
-        if !self.asked.is_empty() {
-            self.answer_proposal(self.asked.len() - 1, true);
+        self.apply(Event::Propose(node_index));
+        if !self.proposals.is_empty() {
+            self.handle_proposal(self.proposals.len() - 1, true);
         }
-        self.happen(Event::Produce(at));
-        for id in place.isr.repeat(2) {
-            self.happen(Event::Copy(usize::try_from(id.0).unwrap()));
+        self.apply(Event::Produce(node_index));
+        for id in partition.isr.repeat(2) {
+            self.apply(Event::Replicate(usize::try_from(id.0).unwrap()));
         }
     }
 
     /// The controller decides about a proposal, that may have come late; its answer is heard or lost.
-    fn answer_proposal(&mut self, which: usize, is_heard: bool) {
-        if self.asked.is_empty() {
+    fn handle_proposal(&mut self, slot: usize, is_delivered: bool) {
+        if self.proposals.is_empty() {
             return;
         }
-        let which = which % self.asked.len();
-        let (leader, epoch) = (self.asked[which].leader, self.asked[which].broker_epoch);
-        let request = self.asked[which].request.clone();
+        let slot = slot % self.proposals.len();
+        let (leader, epoch) = (self.proposals[slot].leader, self.proposals[slot].broker_epoch);
+        let request = self.proposals[slot].request.clone();
         let reply = self.decide(|c| c.alter_partitions(leader, epoch, vec![request]));
-        let ignores = self.fault == Fault::TakesAnotherLeaderForRefusal;
-        let taken = reply.is_ok_and(|reply| match &reply[0].1 {
+        let ignores = self.fault == Fault::TreatsLeaderChangeAsRejection;
+        let is_applied = reply.is_ok_and(|reply| match &reply[0].1 {
             Ok(_) => true,
-            Err(error) => error.is_made() && !ignores,
+            Err(error) => error.was_applied() && !ignores,
         });
-        self.tell_leader(which, is_heard.then_some(taken));
-        self.asked.remove(which);
+        self.complete_proposal(slot, is_delivered.then_some(is_applied));
+        self.proposals.remove(slot);
     }
 
-    fn tell_leader(&mut self, which: usize, answer: Option<bool>) {
-        let asked = &mut self.asked[which];
-        let leader = usize::try_from(asked.leader.0).unwrap();
-        let is_awaited = std::mem::take(&mut asked.is_awaited);
+    fn complete_proposal(&mut self, slot: usize, response: Option<bool>) {
+        let pending = &mut self.proposals[slot];
+        let leader = usize::try_from(pending.leader.0).unwrap();
+        let is_awaited = std::mem::take(&mut pending.is_awaited);
         let Some(process) = &mut self.nodes[leader].process else { return };
-        let Role::Leader(progress) = &mut process.role else { return };
-        if is_awaited && process.incarnation == asked.incarnation {
-            match answer {
-                Some(taken) => progress.answered(taken),
-                None if self.fault == Fault::TakesSilenceForRefusal => progress.answered(false),
-                None => progress.unanswered(),
+        let Role::Leader(leader_state) = &mut process.role else { return };
+        if is_awaited && process.incarnation == pending.incarnation {
+            match response {
+                Some(is_applied) => leader_state.on_proposal_response(is_applied),
+                None if self.fault == Fault::TreatsTimeoutAsRejection => {
+                    leader_state.on_proposal_response(false)
+                }
+                None => leader_state.on_proposal_outcome_unknown(),
             }
         }
     }
 
-    fn start(&mut self, at: usize) {
-        let incarnation = self.name();
-        let process = &mut self.nodes[at].process;
+    fn start(&mut self, node_index: usize) {
+        let incarnation = self.next_id();
+        let process = &mut self.nodes[node_index].process;
         process.get_or_insert_with(|| Process {
             incarnation,
             broker_epoch: None,
             image: Image::default(),
             applied: 0,
             role: Role::None,
-            place: None,
-            waiting: Vec::new(),
+            partition: None,
+            pending_acks: Vec::new(),
         });
     }
 
-    fn register(&mut self, at: usize) {
-        let forgets = self.fault == Fault::ForgetsTheBoot;
-        let node = &self.nodes[at];
+    fn register(&mut self, node_index: usize) {
+        let ignores_boot_id = self.fault == Fault::IgnoresBootId;
+        let node = &self.nodes[node_index];
         let Some(process) = node.process.as_ref().filter(|it| it.broker_epoch.is_none()) else {
             return;
         };
         let id = node.id;
-        let known = self.image.broker(id).map_or(-1, |broker| broker.epoch);
+        let registered_epoch = self.image.broker(id).map_or(-1, |broker| broker.epoch);
         let registration = Registration {
             id,
             incarnation: wire::Uuid(u128::from(process.incarnation).to_be_bytes()),
@@ -439,83 +450,89 @@ impl Cluster {
             listeners: vec![format!("PLAINTEXT://host-{id}:9092").parse().unwrap()],
             rack: None,
             features: Vec::new(),
-            previous_epoch: if forgets { known } else { node.disk.whole_under },
+            previous_epoch: if ignores_boot_id {
+                registered_epoch
+            } else {
+                node.disk.previous_broker_epoch
+            },
             predecessor_is_alive: false,
             is_controller_only: false,
         };
         let epoch = self.decide(|c| c.register_broker(registration)).unwrap();
-        if std::mem::take(&mut self.nodes[at].is_suspect) {
+        if std::mem::take(&mut self.nodes[node_index].may_have_lost_records) {
             self.nodes.iter_mut().for_each(|node| node.disk.flush());
         }
-        let node = &mut self.nodes[at];
-        node.disk.whole_under = epoch;
+        let node = &mut self.nodes[node_index];
+        node.disk.previous_broker_epoch = epoch;
         node.process.as_mut().unwrap().broker_epoch = Some(epoch);
     }
 
-    fn beat(&mut self, at: usize, want_shut_down: bool) {
-        let node = &self.nodes[at];
+    fn send_heartbeat(&mut self, node_index: usize, want_shut_down: bool) {
+        let node = &self.nodes[node_index];
         let Some(process) = &node.process else { return };
         let Some(epoch) = process.broker_epoch else { return };
         let is_caught_up = process.applied == self.decisions.len();
         let heartbeat =
             Heartbeat { id: node.id, epoch, want_fence: false, want_shut_down, is_caught_up };
-        self.let_go();
+        self.complete_isr_removals();
         let reply = self.decide(|c| c.heartbeat(heartbeat));
         if reply.is_ok_and(|reply| reply.should_shut_down) {
-            self.nodes[at].disk.flush();
-            self.nodes[at].process = None;
+            self.nodes[node_index].disk.flush();
+            self.nodes[node_index].process = None;
         }
     }
 
     /// Those go who have obeyed that somebody else leads.
-    fn let_go(&mut self) {
+    fn complete_isr_removals(&mut self) {
         let (image, settings) = (&self.image, &self.settings);
-        let mut departures = Controller { image, settings }.departures();
-        let has_obeyed = |node: &Node| {
+        let mut removals = Controller { image, settings }.pending_isr_removals();
+        let is_caught_up = |node: &Node| {
             node.process.as_ref().is_some_and(|it| it.applied == self.decisions.len())
         };
-        let obeyed = |id: BrokerId| self.nodes.iter().any(|it| it.id == id && has_obeyed(it));
-        departures.retain(|it| obeyed(it.broker));
-        self.decide(|c| c.let_go(&departures));
+        let has_applied =
+            |id: BrokerId| self.nodes.iter().any(|it| it.id == id && is_caught_up(it));
+        removals.retain(|it| has_applied(it.broker));
+        self.decide(|c| c.remove_from_isr(&removals));
     }
 
     /// One machine is down at once: the last one that crashed has registered again, and everybody has
     /// flushed since.
     fn may_crash(&self) -> bool {
-        self.fault == Fault::TwoMachines || self.nodes.iter().all(|node| !node.is_suspect)
+        self.fault == Fault::OverlappingCrashes
+            || self.nodes.iter().all(|node| !node.may_have_lost_records)
     }
 
     /// A disk is lost for good, so somebody else must have what is committed.
-    fn may_lose_disk(&self, at: usize) -> bool {
-        let place = self.image.partition("t", 0).unwrap();
-        let mut holders = place.isr.iter().chain(&place.elr);
-        holders.any(|id| *id != self.nodes[at].id) && self.may_crash()
+    fn may_lose_disk(&self, node_index: usize) -> bool {
+        let partition = self.image.partition("t", 0).unwrap();
+        let mut eligible = partition.isr.iter().chain(&partition.elr);
+        eligible.any(|id| *id != self.nodes[node_index].id) && self.may_crash()
     }
 
-    fn crashed(&mut self, at: usize) {
-        self.nodes[at].process = None;
-        self.nodes[at].is_suspect = true;
+    fn mark_crashed(&mut self, node_index: usize) {
+        self.nodes[node_index].process = None;
+        self.nodes[node_index].may_have_lost_records = true;
     }
 
     /// Nothing fails any more; everything that is to be done is done.
     pub(crate) fn heal(&mut self) {
-        for at in 0..4 {
+        for node_index in 0..4 {
             // One that was about to stop does.
-            if self.image.broker(self.nodes[at].id).unwrap().in_controlled_shutdown {
-                self.happen(Event::Kill(at));
+            if self.image.broker(self.nodes[node_index].id).unwrap().in_controlled_shutdown {
+                self.apply(Event::Kill(node_index));
             }
-            self.bring_up(at);
+            self.bring_up(node_index);
         }
         for _ in 0..60 {
-            self.happen(Event::Pass);
-            for at in 0..4 {
-                self.happen(Event::Beat(at));
-                self.happen(Event::Follow(at, usize::MAX));
-                self.happen(Event::SendFetch(at));
-                self.happen(Event::AnswerFetch(0, 100));
-                self.happen(Event::TakeFetched(0));
-                self.happen(Event::Propose(at));
-                self.happen(Event::Decide(0, true));
+            self.apply(Event::AdvanceTime);
+            for node_index in 0..4 {
+                self.apply(Event::Heartbeat(node_index));
+                self.apply(Event::ApplyMetadata(node_index, usize::MAX));
+                self.apply(Event::SendFetch(node_index));
+                self.apply(Event::HandleFetch(0, 100));
+                self.apply(Event::HandleFetchResponse(0));
+                self.apply(Event::Propose(node_index));
+                self.apply(Event::HandleProposal(0, true));
             }
         }
     }

@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use engine::log::{Epochs, LogState};
 use engine::metadata::{Image, Partition};
-use engine::replication::follower::{Answer, Follow, Step};
-use engine::replication::leader::{Begin, Fetched, Progress, Proposal};
+use engine::replication::follower::{FollowerAction, FollowerState, PartitionResponse};
+use engine::replication::leader::{FollowerFetch, IsrProposal, LeaderStart, LeaderState};
 use engine::{BrokerId, LeaderEpoch, Now, Offset};
 use wire::ErrorCode;
 
 pub(crate) const MIN_ISR: usize = 2;
-pub(crate) const LAG_MAX: Duration = Duration::from_secs(10);
+pub(crate) const MAX_LAG: Duration = Duration::from_secs(10);
 
 /// A record: the epoch of its leader, and a value that no other has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,8 +27,8 @@ pub(crate) struct Disk {
     pub(crate) epochs: Epochs,
     pub(crate) flushed: usize,
     /// The broker epoch under which the log is whole, unless the machine has crashed since.
-    pub(crate) whole_under: i64,
-    pub(crate) watermark: Offset,
+    pub(crate) previous_broker_epoch: i64,
+    pub(crate) high_watermark: Offset,
 }
 
 impl Disk {
@@ -41,8 +41,8 @@ impl Disk {
     }
 
     pub(crate) fn crash(&mut self) {
-        self.cut(self.flushed);
-        self.whole_under = -1;
+        self.truncate(self.flushed);
+        self.previous_broker_epoch = -1;
     }
 
     fn append(&mut self, entries: &[Entry]) {
@@ -52,11 +52,11 @@ impl Disk {
         }
     }
 
-    fn cut(&mut self, to: usize) {
+    fn truncate(&mut self, to: usize) {
         self.log.truncate(to);
         self.epochs.truncate_end(to as Offset);
         self.flushed = self.flushed.min(to);
-        self.watermark = self.watermark.min(to as Offset);
+        self.high_watermark = self.high_watermark.min(to as Offset);
     }
 
     /// The epoch of the last record.
@@ -79,17 +79,17 @@ pub(crate) struct Fetch {
 
 /// The answer to it.
 #[derive(Clone, Debug)]
-pub(crate) struct Answered {
+pub(crate) struct FetchResponse {
     pub(crate) fetch: Fetch,
-    answer: Answer,
+    response: PartitionResponse,
     entries: Vec<Entry>,
-    watermark: Offset,
+    high_watermark: Offset,
 }
 
 pub(crate) enum Role {
     None,
-    Leader(Progress),
-    Follower(Follow),
+    Leader(LeaderState),
+    Follower(FollowerState),
 }
 
 /// A running broker.
@@ -101,9 +101,9 @@ pub(crate) struct Process {
     pub(crate) image: Image,
     pub(crate) applied: usize,
     pub(crate) role: Role,
-    pub(crate) place: Option<Partition>,
+    pub(crate) partition: Option<Partition>,
     /// Records whose producers wait.
-    pub(crate) waiting: Vec<(Offset, u64)>,
+    pub(crate) pending_acks: Vec<(Offset, u64)>,
 }
 
 pub(crate) struct Node {
@@ -111,113 +111,134 @@ pub(crate) struct Node {
     pub(crate) disk: Disk,
     pub(crate) process: Option<Process>,
     /// Whether its log may lack records, and the controller does not know yet.
-    pub(crate) is_suspect: bool,
+    pub(crate) may_have_lost_records: bool,
 }
 
 impl Node {
     /// Takes the role that the metadata give. Metadata from before its registration give none: they speak
     /// of the process before, which may have had a longer log.
-    pub(crate) fn follow_metadata(&mut self, trusts_old_metadata: bool) {
+    pub(crate) fn apply_role(&mut self, trusts_stale_metadata: bool) {
         let Some(process) = &mut self.process else { return };
-        let known = process.image.broker(self.id).map(|broker| broker.epoch);
-        let is_own = known.is_some() && known == process.broker_epoch;
-        let place = process.image.partition("t", 0).filter(|_| is_own || trusts_old_metadata);
-        let same = |old: &Partition, new: &Partition| {
+        let registered_epoch = process.image.broker(self.id).map(|broker| broker.epoch);
+        let is_current = registered_epoch.is_some() && registered_epoch == process.broker_epoch;
+        let partition =
+            process.image.partition("t", 0).filter(|_| is_current || trusts_stale_metadata);
+        let same_leadership = |old: &Partition, new: &Partition| {
             (old.leader, old.leader_epoch) == (new.leader, new.leader_epoch)
         };
-        if let (Some(old), Some(new)) = (&process.place, place)
-            && same(old, new)
+        if let (Some(old), Some(new)) = (&process.partition, partition)
+            && same_leadership(old, new)
         {
-            if let Role::Leader(progress) = &mut process.role {
-                progress.configured(new);
+            if let Role::Leader(leader_state) = &mut process.role {
+                leader_state.on_partition_change(new);
             }
-            process.place = place.cloned();
+            process.partition = partition.cloned();
             return;
         }
-        process.waiting.clear();
-        process.role = match place {
-            Some(place) if place.leader == Some(self.id) => {
-                let (start, high_watermark) = (self.disk.end(), self.disk.watermark);
-                self.disk.epochs.assign(place.leader_epoch, start);
-                let before = match &process.role {
-                    Role::Leader(before) => Some(before),
+        process.pending_acks.clear();
+        process.role = match partition {
+            Some(partition) if partition.leader == Some(self.id) => {
+                let (start, high_watermark) = (self.disk.end(), self.disk.high_watermark);
+                self.disk.epochs.assign(partition.leader_epoch, start);
+                let previous = match &process.role {
+                    Role::Leader(previous) => Some(previous),
                     Role::Follower(_) | Role::None => None,
                 };
-                let begin = Begin { me: self.id, place, start, high_watermark, before };
-                Role::Leader(Progress::new(begin))
+                let leader_start = LeaderStart {
+                    leader_id: self.id,
+                    partition,
+                    epoch_start: start,
+                    high_watermark,
+                    previous,
+                };
+                Role::Leader(LeaderState::new(leader_start))
             }
-            Some(place) if place.leader.is_some() => {
-                Role::Follower(Follow::new(place.leader_epoch))
+            Some(partition) if partition.leader.is_some() => {
+                Role::Follower(FollowerState::new(partition.leader_epoch))
             }
             _ => Role::None,
         };
-        process.place = place.cloned();
+        process.partition = partition.cloned();
     }
 
     /// A record of a producer with `acks=all`.
     pub(crate) fn produce(&mut self, value: u64) {
-        let Some(Process { role: Role::Leader(_), place: Some(place), waiting, .. }) =
-            &mut self.process
+        let Some(Process {
+            role: Role::Leader(_), partition: Some(partition), pending_acks, ..
+        }) = &mut self.process
         else {
             return;
         };
-        if place.isr.len() >= MIN_ISR {
-            waiting.push((self.disk.end(), value));
-            self.disk.append(&[Entry { epoch: place.leader_epoch, value }]);
+        if partition.isr.len() >= MIN_ISR {
+            pending_acks.push((self.disk.end(), value));
+            self.disk.append(&[Entry { epoch: partition.leader_epoch, value }]);
         }
     }
 
     /// What is acknowledged now.
     pub(crate) fn acknowledge(&mut self) -> Vec<(Offset, u64)> {
         let end = self.disk.end();
-        let Some(Process { role: Role::Leader(progress), place: Some(place), waiting, .. }) =
-            &mut self.process
+        let Some(Process {
+            role: Role::Leader(leader_state),
+            partition: Some(partition),
+            pending_acks,
+            ..
+        }) = &mut self.process
         else {
             return Vec::new();
         };
-        let watermark = progress.high_watermark(end, place.enough(MIN_ISR));
-        assert!(watermark >= self.disk.watermark.min(end), "a watermark never goes back");
-        self.disk.watermark = watermark;
-        let (done, left) = waiting.iter().partition(|(offset, _)| *offset < watermark);
-        *waiting = left;
-        done
+        let high_watermark = leader_state.high_watermark(end, partition.effective_min_isr(MIN_ISR));
+        assert!(high_watermark >= self.disk.high_watermark.min(end), "a watermark never goes back");
+        self.disk.high_watermark = high_watermark;
+        let (acked, pending) =
+            pending_acks.iter().partition(|(offset, _)| *offset < high_watermark);
+        *pending_acks = pending;
+        acked
     }
 
     pub(crate) fn fetch(&self, now: Now) -> Option<Fetch> {
         let process = self.process.as_ref()?;
-        let Role::Follower(follow) = &process.role else { return None };
-        follow.may_fetch(now).then_some(Fetch {
+        let Role::Follower(follower) = &process.role else { return None };
+        follower.may_fetch(now).then_some(Fetch {
             from: self.id,
-            to: process.place.as_ref()?.leader?,
+            to: process.partition.as_ref()?.leader?,
             incarnation: process.incarnation,
             broker_epoch: process.broker_epoch?,
-            leader_epoch: follow.leader_epoch(),
+            leader_epoch: follower.leader_epoch(),
             offset: self.disk.end(),
             last_epoch: self.disk.last_epoch(),
         })
     }
 
     /// Answers a Fetch with at most `max` records.
-    pub(crate) fn answer(&mut self, fetch: Fetch, max: usize, now: Now) -> Option<Answered> {
+    pub(crate) fn handle_fetch(
+        &mut self,
+        fetch: Fetch,
+        max: usize,
+        now: Now,
+    ) -> Option<FetchResponse> {
         let end = self.disk.end();
         let process = self.process.as_mut()?;
-        let mut answer = Answer { error: ErrorCode::None, diverging: None, log_start: 0 };
+        let mut response =
+            PartitionResponse { error: ErrorCode::None, diverging: None, log_start: 0 };
         let mut entries = Vec::new();
-        match (&mut process.role, &process.place) {
-            (Role::Leader(progress), Some(place)) if place.leader_epoch == fetch.leader_epoch => {
+        match (&mut process.role, &process.partition) {
+            (Role::Leader(leader_state), Some(partition))
+                if partition.leader_epoch == fetch.leader_epoch =>
+            {
                 let last = fetch.last_epoch;
-                let found = last.and_then(|last| self.disk.epochs.end_offset_for(last, end));
-                answer.diverging =
-                    found.filter(|(epoch, end)| Some(*epoch) < last || *end < fetch.offset);
-                if answer.diverging.is_none() && fetch.offset > end {
-                    answer.error = ErrorCode::OffsetOutOfRange;
-                } else if answer.diverging.is_none() {
-                    progress.fetched(Fetched {
+                let epoch_end = last.and_then(|last| self.disk.epochs.end_offset_for(last, end));
+                response.diverging =
+                    epoch_end.filter(|(epoch, end)| Some(*epoch) < last || *end < fetch.offset);
+                if response.diverging.is_none() && fetch.offset > end {
+                    response.error = ErrorCode::OffsetOutOfRange;
+                } else if response.diverging.is_none() {
+                    leader_state.on_fetch(FollowerFetch {
                         follower: fetch.from,
                         broker_epoch: fetch.broker_epoch,
                         offset: fetch.offset,
-                        start: 0,
-                        end,
+                        log_start: 0,
+                        leader_end: end,
                         may_join: process.image.is_active(fetch.from),
                         now,
                     });
@@ -225,41 +246,47 @@ impl Node {
                     entries = rest[..rest.len().min(max)].to_vec();
                 }
             }
-            _ => answer.error = ErrorCode::FencedLeaderEpoch,
+            _ => response.error = ErrorCode::FencedLeaderEpoch,
         }
-        Some(Answered { fetch, answer, entries, watermark: self.disk.watermark })
+        Some(FetchResponse { fetch, response, entries, high_watermark: self.disk.high_watermark })
     }
 
     /// Takes the answer, if this is still who asked and nothing has changed since.
-    pub(crate) fn take(&mut self, fetched: Answered, now: Now) {
-        let Answered { fetch, answer, entries, watermark } = fetched;
-        let (end, known) = (self.disk.end(), self.disk.watermark);
+    pub(crate) fn handle_fetch_response(&mut self, fetched: FetchResponse, now: Now) {
+        let FetchResponse { fetch, response, entries, high_watermark } = fetched;
+        let (end, local_high_watermark) = (self.disk.end(), self.disk.high_watermark);
         let Some(process) = &mut self.process else { return };
-        let Role::Follower(follow) = &mut process.role else { return };
-        let asked = (fetch.incarnation, fetch.leader_epoch, fetch.offset);
-        if asked != (process.incarnation, follow.leader_epoch(), end) {
+        let Role::Follower(follower) = &mut process.role else { return };
+        let requested = (fetch.incarnation, fetch.leader_epoch, fetch.offset);
+        if requested != (process.incarnation, follower.leader_epoch(), end) {
             return;
         }
-        match follow.answered(&answer, &LogState::new(0, end, known), &self.disk.epochs, now) {
-            Step::Nothing => {}
-            Step::Append => {
+        match follower.on_response(
+            &response,
+            &LogState::new(0, end, local_high_watermark),
+            &self.disk.epochs,
+            now,
+        ) {
+            FollowerAction::Retry => {}
+            FollowerAction::Append => {
                 self.disk.append(&entries);
-                self.disk.watermark = known.max(watermark.min(self.disk.end()));
+                self.disk.high_watermark =
+                    local_high_watermark.max(high_watermark.min(self.disk.end()));
             }
-            Step::Cut { to, is_committed } => {
+            FollowerAction::Truncate { to, loses_committed: is_committed } => {
                 assert!(!is_committed, "nothing that was committed is cut");
-                self.disk.cut(usize::try_from(to).unwrap());
+                self.disk.truncate(usize::try_from(to).unwrap());
             }
-            Step::StartAgain { .. } => panic!("all logs begin at 0"),
-            Step::BeginBehind => panic!("there is no bucket"),
+            FollowerAction::ResetLog { .. } => panic!("all logs begin at 0"),
+            FollowerAction::ResetToRemoteEnd => panic!("there is no bucket"),
         }
     }
 
-    pub(crate) fn propose(&mut self, now: Now) -> Option<Proposal> {
+    pub(crate) fn propose(&mut self, now: Now) -> Option<IsrProposal> {
         let end = self.disk.end();
         let process = self.process.as_mut()?;
-        let Role::Leader(progress) = &mut process.role else { return None };
+        let Role::Leader(leader_state) = &mut process.role else { return None };
         let may_join = |id| process.image.is_active(id);
-        progress.proposal(end, now, LAG_MAX, &may_join)
+        leader_state.propose_isr(end, now, MAX_LAG, &may_join)
     }
 }

@@ -18,8 +18,8 @@ impl Cluster {
         for (offset, value) in &self.acked {
             let entry = node.disk.log.get(usize::try_from(*offset).unwrap());
             if entry.is_none_or(|entry| entry.value != *value) {
-                let place = self.image.partition("t", 0);
-                return Err(format!("broker {} lacks {offset}: {place:?}", node.id));
+                let partition = self.image.partition("t", 0);
+                return Err(format!("broker {} lacks {offset}: {partition:?}", node.id));
             }
         }
         Ok(())
@@ -28,26 +28,32 @@ impl Cluster {
     fn check(&self) -> Result<(), String> {
         // Whoever may be elected has what was acknowledged; but of a machine that crashed, the controller
         // hears only when it is back.
-        let place = self.image.partition("t", 0).unwrap();
-        for id in place.isr.iter().chain(&place.elr) {
+        let partition = self.image.partition("t", 0).unwrap();
+        for id in partition.isr.iter().chain(&partition.elr) {
             let node = self.node(*id);
-            if !node.is_suspect {
+            if !node.may_have_lost_records {
                 self.has_all_acked(node)?;
             }
         }
         self.check_logs_match()?;
-        for at in 0..self.nodes.len() {
-            if let Some(watermark) = self.watermark_at(at)
-                && watermark < self.told
+        for node_index in 0..self.nodes.len() {
+            if let Some(high_watermark) = self.served_high_watermark(node_index)
+                && high_watermark < self.max_high_watermark
             {
-                return Err(format!("broker {at} tells {watermark} after {}", self.told));
+                return Err(format!(
+                    "broker {node_index} tells {high_watermark} after {}",
+                    self.max_high_watermark
+                ));
             }
         }
-        if let Some(leader) = place.leader
+        if let Some(leader) = partition.leader
             && let Some(process) = &self.node(leader).process
-            && let Role::Leader(progress) = &process.role
-            && process.place.as_ref().is_some_and(|it| it.leader_epoch == place.leader_epoch)
-            && progress.knows_watermark()
+            && let Role::Leader(leader_state) = &process.role
+            && process
+                .partition
+                .as_ref()
+                .is_some_and(|it| it.leader_epoch == partition.leader_epoch)
+            && leader_state.is_high_watermark_known()
         {
             self.has_all_acked(self.node(leader))?;
         }
@@ -58,13 +64,13 @@ impl Cluster {
     fn check_logs_match(&self) -> Result<(), String> {
         let mut seen: BTreeMap<(usize, LeaderEpoch), (u64, Option<LeaderEpoch>)> = BTreeMap::new();
         for node in &self.nodes {
-            let mut before = None;
+            let mut previous = None;
             for (offset, entry) in node.disk.log.iter().enumerate() {
-                let this = (entry.value, before);
-                if *seen.entry((offset, entry.epoch)).or_insert(this) != this {
+                let key = (entry.value, previous);
+                if *seen.entry((offset, entry.epoch)).or_insert(key) != key {
                     return Err(format!("two records at {offset} in epoch {}", entry.epoch));
                 }
-                before = Some(entry.epoch);
+                previous = Some(entry.epoch);
             }
         }
         Ok(())
@@ -74,44 +80,44 @@ impl Cluster {
     fn check_healed(&mut self) -> Result<(), String> {
         self.heal();
         self.check()?;
-        let place = self.image.partition("t", 0).unwrap().clone();
-        if place.leader.is_none() || place.isr.len() != place.replicas.len() {
-            return Err(format!("it does not heal: {place:?}"));
+        let partition = self.image.partition("t", 0).unwrap().clone();
+        if partition.leader.is_none() || partition.isr.len() != partition.replicas.len() {
+            return Err(format!("it does not heal: {partition:?}"));
         }
-        place.replicas.iter().try_for_each(|id| self.has_all_acked(self.node(*id)))
+        partition.replicas.iter().try_for_each(|id| self.has_all_acked(self.node(*id)))
     }
 }
 
 fn event() -> impl Strategy<Value = Event> {
-    let at = || 0..4usize;
+    let node = || 0..4usize;
     prop_oneof![
-        2 => at().prop_map(Event::Produce),
+        2 => node().prop_map(Event::Produce),
         10 => Just(Event::ProduceAtLeader),
-        30 => at().prop_map(Event::Copy),
-        5 => Just(Event::Work),
-        5 => at().prop_map(Event::SendFetch),
-        5 => (at(), 1..4usize).prop_map(|(which, max)| Event::AnswerFetch(which, max)),
-        5 => at().prop_map(Event::TakeFetched),
-        1 => at().prop_map(Event::LoseFetch),
-        20 => (at(), 1..9usize).prop_map(|(at, decisions)| Event::Follow(at, decisions)),
-        5 => at().prop_map(Event::Propose),
-        5 => (at(), any::<bool>()).prop_map(|(which, heard)| Event::Decide(which, heard)),
-        2 => at().prop_map(Event::GiveUp),
-        4 => at().prop_map(Event::Start),
-        4 => at().prop_map(Event::Register),
-        8 => at().prop_map(Event::Beat),
-        1 => at().prop_map(Event::Leave),
-        2 => at().prop_map(Event::Silence),
-        2 => at().prop_map(Event::Kill),
-        1 => at().prop_map(Event::CrashMachine),
-        1 => at().prop_map(Event::LoseDisk),
-        1 => at().prop_map(Event::Flush),
-        1 => Just(Event::Prefer),
-        1 => (at(), 1..4usize, 0..3usize).prop_map(|(at, to, len)| Event::Move(at, to, len)),
-        1 => Just(Event::MoveLeader),
-        2 => (1..4usize).prop_map(Event::MoveMeanwhile),
-        1 => at().prop_map(Event::CrashMeanwhile),
-        3 => Just(Event::Pass),
+        30 => node().prop_map(Event::Replicate),
+        5 => Just(Event::HealthyRound),
+        5 => node().prop_map(Event::SendFetch),
+        5 => (node(), 1..4usize).prop_map(|(slot, max)| Event::HandleFetch(slot, max)),
+        5 => node().prop_map(Event::HandleFetchResponse),
+        1 => node().prop_map(Event::LoseFetch),
+        20 => (node(), 1..9usize).prop_map(|(node, decisions)| Event::ApplyMetadata(node, decisions)),
+        5 => node().prop_map(Event::Propose),
+        5 => (node(), any::<bool>()).prop_map(|(slot, is_delivered)| Event::HandleProposal(slot, is_delivered)),
+        2 => node().prop_map(Event::TimeOutProposal),
+        4 => node().prop_map(Event::Start),
+        4 => node().prop_map(Event::Register),
+        8 => node().prop_map(Event::Heartbeat),
+        1 => node().prop_map(Event::ControlledShutdown),
+        2 => node().prop_map(Event::Fence),
+        2 => node().prop_map(Event::Kill),
+        1 => node().prop_map(Event::CrashMachine),
+        1 => node().prop_map(Event::LoseDisk),
+        1 => node().prop_map(Event::Flush),
+        1 => Just(Event::ElectPreferred),
+        1 => (node(), 1..4usize, 0..3usize).prop_map(|(node, to, len)| Event::Reassign(node, to, len)),
+        1 => Just(Event::RemoveLeader),
+        2 => (1..4usize).prop_map(Event::ReassignDuringProposal),
+        1 => node().prop_map(Event::CrashDuringProposal),
+        3 => Just(Event::AdvanceTime),
     ]
 }
 
@@ -130,17 +136,18 @@ fn run(fault: Fault, cases: u32) -> Result<Totals, String> {
     let histories = prop::collection::vec(event(), 0..250);
     let result = runner.run(&histories, |events| {
         let mut cluster = Cluster::new(fault);
-        let mut leaders = 0;
+        let mut leader_changes = 0;
         for event in events {
-            let before = cluster.image.partition("t", 0).unwrap().leader;
-            cluster.happen(event);
-            leaders += usize::from(cluster.image.partition("t", 0).unwrap().leader != before);
+            let previous = cluster.image.partition("t", 0).unwrap().leader;
+            cluster.apply(event);
+            leader_changes +=
+                usize::from(cluster.image.partition("t", 0).unwrap().leader != previous);
             cluster.check().map_err(TestCaseError::fail)?;
         }
         cluster.check_healed().map_err(TestCaseError::fail)?;
         let mut totals = totals.borrow_mut();
         totals.acked += cluster.acked.len();
-        totals.leaders += leaders;
+        totals.leader_changes += leader_changes;
         Ok(())
     });
     result.map_err(|error| error.to_string())?;
@@ -150,28 +157,31 @@ fn run(fault: Fault, cases: u32) -> Result<Totals, String> {
 #[derive(Debug, Default)]
 struct Totals {
     acked: usize,
-    leaders: usize,
+    leader_changes: usize,
 }
 
 #[test]
-fn what_was_acknowledged_is_never_lost() {
+fn acknowledged_records_are_never_lost() {
     let totals = run(Fault::None, CASES).unwrap_or_else(|error| panic!("{error}"));
-    assert!(totals.acked > 20_000 && totals.leaders > 1000, "too little happened: {totals:?}");
+    assert!(
+        totals.acked > 20_000 && totals.leader_changes > 1000,
+        "too little happened: {totals:?}"
+    );
 }
 
 #[test]
-fn a_model_with_a_fault_is_caught() {
+fn every_broken_rule_is_detected() {
     for fault in [
-        Fault::ForgetsTheBoot,
-        Fault::TrustsOldMetadata,
-        Fault::TakesSilenceForRefusal,
-        Fault::TakesAnotherLeaderForRefusal,
-        Fault::NamesEmptyEpochs,
-        Fault::TwoMachines,
+        Fault::IgnoresBootId,
+        Fault::TrustsStaleMetadata,
+        Fault::TreatsTimeoutAsRejection,
+        Fault::TreatsLeaderChangeAsRejection,
+        Fault::FetchesWithEmptyEpoch,
+        Fault::OverlappingCrashes,
     ] {
-        let found = run(fault, 5_000).expect_err("a fault goes unnoticed");
+        let failure = run(fault, 5_000).expect_err("a fault goes unnoticed");
         let losses = ["lacks", "committed is cut", "does not heal"];
-        let is_loss = losses.iter().any(|loss| found.contains(loss));
-        assert!(is_loss, "{fault:?}: {found}");
+        let is_loss = losses.iter().any(|loss| failure.contains(loss));
+        assert!(is_loss, "{fault:?}: {failure}");
     }
 }

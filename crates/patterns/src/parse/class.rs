@@ -29,10 +29,11 @@ impl Parser {
                 members.get_or_insert_default().extend(member.iter());
             }
         }
-        let set = operands.into_iter().chain(members).map(Set::new).reduce(|mut all, it| {
-            all.intersect(&it);
-            all
-        });
+        let set =
+            operands.into_iter().chain(members).map(Set::new).reduce(|mut intersection, it| {
+                intersection.intersect(&it);
+                intersection
+            });
         Ok(negated_if(is_negated, set.expect("the loop has read a member")))
     }
 

@@ -110,8 +110,8 @@ impl Parser {
         is_next
     }
 
-    fn take_while(&mut self, count_max: usize, is_wanted: impl Fn(char) -> bool) -> String {
-        std::iter::from_fn(|| self.rest.pop_if(|it| is_wanted(*it))).take(count_max).collect()
+    fn take_while(&mut self, count_max: usize, predicate: impl Fn(char) -> bool) -> String {
+        std::iter::from_fn(|| self.rest.pop_if(|it| predicate(*it))).take(count_max).collect()
     }
 
     fn folding(&self) -> Folding {
@@ -142,12 +142,12 @@ impl Parser {
     }
 
     fn alternatives(&mut self) -> Result<Node> {
-        let mut all = vec![self.sequence()?];
+        let mut branches = vec![self.sequence()?];
         while self.accept("|") {
             self.grow(1)?;
-            all.push(self.sequence()?);
+            branches.push(self.sequence()?);
         }
-        Ok(if all.len() == 1 { all.remove(0) } else { Node::Alternatives(all) })
+        Ok(if branches.len() == 1 { branches.remove(0) } else { Node::Alternatives(branches) })
     }
 
     fn sequence(&mut self) -> Result<Node> {

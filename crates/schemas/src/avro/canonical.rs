@@ -89,8 +89,8 @@ impl<'a> Canonicalizer<'a> {
         let candidates = [qualify(name, namespace), name.to_owned()];
         let is_known = |it: &&String| self.defined.contains(*it) || self.imported.contains(*it);
         let Some(full) = candidates.iter().find(is_known).cloned() else {
-            let found = candidates.iter().find_map(|it| self.movable.remove_entry(it));
-            let Some((full, (definition @ Value::Object(object), declared_in))) = found else {
+            let entry = candidates.iter().find_map(|it| self.movable.remove_entry(it));
+            let Some((full, (definition @ Value::Object(object), declared_in))) = entry else {
                 bail!("unknown type {name:?}");
             };
             self.moved.insert(std::ptr::from_ref(definition), full);
@@ -145,7 +145,7 @@ impl<'a> Canonicalizer<'a> {
                 continue;
             }
             self.key(key);
-            let kept = match (kind, key, value) {
+            let member = match (kind, key, value) {
                 (_, "type", _) if is_named || matches!(kind, "array" | "map") => {
                     self.write(kind);
                     if is_record { "record" } else { kind }.into()
@@ -175,14 +175,14 @@ impl<'a> Canonicalizer<'a> {
                     continue;
                 }
             };
-            structure.insert(key.to_owned(), kept);
+            structure.insert(key.to_owned(), member);
         }
         self.text.push('}');
         self.depth -= 1;
         if matches!(kind, "bytes" | "fixed") {
             // The reference to `bytes` has added an item already.
             self.decimals.pop_if(|_| kind == "bytes");
-            self.decimals.push(Decimal::of(object));
+            self.decimals.push(Decimal::from_schema(object));
         }
         Ok(structure.into())
     }

@@ -63,13 +63,13 @@ impl Resolution<'_> {
                     bail!("the reader's enum lacks the symbol {symbol} and has no default");
                 }
             }
-            (Type::Record(_, wanted), Type::Record(_, present))
+            (Type::Record(_, reader_fields), Type::Record(_, writer_fields))
                 if self.assumed.insert((read, written)) =>
             {
-                let before = self.order.len();
+                let checkpoint = self.order.len();
                 self.order.push((read, written));
-                if let Err(error) = self.fields(wanted, present, depth) {
-                    for pair in self.order.drain(before..) {
+                if let Err(error) = self.fields(reader_fields, writer_fields, depth) {
+                    for pair in self.order.drain(checkpoint..) {
                         self.assumed.remove(&pair);
                     }
                     return Err(error);
@@ -80,12 +80,17 @@ impl Resolution<'_> {
         Ok(())
     }
 
-    fn fields(&mut self, wanted: &[Field], present: &[Field], depth: usize) -> Result {
-        self.budget.spend(present.len())?;
-        let present: BTreeMap<_, _> = present.iter().map(|it| (&it.name, it.kind)).collect();
-        for field in wanted {
+    fn fields(&mut self, reader_fields: &[Field], writer_fields: &[Field], depth: usize) -> Result {
+        self.budget.spend(writer_fields.len())?;
+        let writer_fields: BTreeMap<_, _> =
+            writer_fields.iter().map(|it| (&it.name, it.kind)).collect();
+        for field in reader_fields {
             self.budget.spend(1 + field.aliases.len())?;
-            match [&field.name].into_iter().chain(&field.aliases).find_map(|name| present.get(name)) {
+            match [&field.name]
+                .into_iter()
+                .chain(&field.aliases)
+                .find_map(|name| writer_fields.get(name))
+            {
                 Some(written) => self.check(field.kind, *written, deeper(depth)?),
                 None if field.default.is_some() => Ok(()),
                 None => Err(Error::new("the writer lacks it, and the reader has no default")),

@@ -61,9 +61,9 @@ impl Plan {
                 f32::from_le_bytes(input.array()?).to_string().parse().map_err(Error::new)?,
             ),
             Type::Double => from_float(f64::from_le_bytes(input.array()?)),
-            Type::Bytes => self.print_bytes(kind, input.sized()?)?,
+            Type::Bytes => self.print_bytes(kind, input.length_prefixed()?)?,
             Type::Fixed(_, size) => self.print_bytes(kind, input.take(*size)?)?,
-            Type::String => String::from_utf8_lossy(input.sized()?).into(),
+            Type::String => String::from_utf8_lossy(input.length_prefixed()?).into(),
             Type::Enum { symbols, .. } => symbols[input.size()?].as_str().into(),
             Type::Union(branches) => {
                 let (index, start) = (input.size()?, out.len());
@@ -89,7 +89,7 @@ impl Plan {
                 out.push(if is_map { '{' } else { '[' });
                 while let Some((count, _)) = next_block(input)? {
                     for _ in 0..count {
-                        begin_item(out, is_map.then(|| input.sized()).transpose()?);
+                        begin_item(out, is_map.then(|| input.length_prefixed()).transpose()?);
                         self.print(*item, input, out)?;
                     }
                 }
@@ -107,22 +107,24 @@ impl Plan {
 
     /// Whether the JSON of a union's branch could be encoded as another branch.
     fn is_ambiguous(&self, branches: &[usize], index: usize, json: &str) -> bool {
-        let all = || branches.iter().map(|it| &self.types[*it]);
-        let own = &self.types[branches[index]];
-        match own {
+        let branch_types = || branches.iter().map(|it| &self.types[*it]);
+        let branch = &self.types[branches[index]];
+        match branch {
             Type::Null | Type::Boolean | Type::Array(_) => false,
             Type::Record(..) | Type::Map(_) => {
-                let may_accept = |other: &Type| match (own, other) {
-                    (Type::Record(_, own), Type::Record(_, other)) => {
-                        own.iter().all(|field| other.iter().any(|it| it.name == field.name))
+                let may_accept = |other: &Type| match (branch, other) {
+                    (Type::Record(_, branch), Type::Record(_, other)) => {
+                        branch.iter().all(|field| other.iter().any(|it| it.name == field.name))
                     }
                     _ => matches!(other, Type::Record(..) | Type::Map(_)),
                 };
                 let first_key = json.split('"').nth(1);
-                all().any(|it| Some(it.name()) == first_key)
-                    || all().enumerate().any(|(other, it)| other != index && may_accept(it))
+                branch_types().any(|it| Some(it.name()) == first_key)
+                    || branch_types()
+                        .enumerate()
+                        .any(|(other, it)| other != index && may_accept(it))
             }
-            _ if all().filter(|it| !matches!(it, Type::Null)).count() == 1 => false,
+            _ if branch_types().filter(|it| !matches!(it, Type::Null)).count() == 1 => false,
             _ => {
                 let (out, budget) = (&mut Vec::new(), &mut Budget::for_record());
                 let value = serde_json::from_str(json).unwrap_or_default();
@@ -193,14 +195,15 @@ impl<'a> Encoder<'a> {
         if let Some(decimal) = plan.decimals.get(&kind).filter(|_| !is_default) {
             match plan.types[kind] {
                 Type::Fixed(_, size) => self.out.extend(decimal.encode(value, Some(size))?),
-                _ => self.sized(&decimal.encode(value, None)?),
+                _ => self.length_prefixed(&decimal.encode(value, None)?),
             }
             return Ok(());
         }
         let kind = &plan.types[kind];
         // Some writers of JSON print an integer as 1.0. Beyond 2^53, it may have been rounded.
-        let is_whole = |it: &f64| !is_default && it.fract() == 0.0 && it.abs() < 2_f64.powi(53);
-        let integer = || value.as_i64().or_else(|| Some(value.as_f64().filter(is_whole)? as i64));
+        let is_integral = |it: &f64| !is_default && it.fract() == 0.0 && it.abs() < 2_f64.powi(53);
+        let integer =
+            || value.as_i64().or_else(|| Some(value.as_f64().filter(is_integral)? as i64));
         let mismatch = || Error::new(format_args!("expected {}", kind.name()));
         let float = || match value.as_str() {
             Some(text @ ("NaN" | "Infinity" | "-Infinity")) => text.parse().map_err(Error::new),
@@ -221,8 +224,8 @@ impl<'a> Encoder<'a> {
                 self.out.extend(narrow.to_le_bytes());
             }
             (Type::Double, _) => self.out.extend(float()?.to_le_bytes()),
-            (Type::String, Value::String(text)) => self.sized(text.as_bytes()),
-            (Type::Bytes, Value::String(text)) => self.sized(&to_bytes(text)?),
+            (Type::String, Value::String(text)) => self.length_prefixed(text.as_bytes()),
+            (Type::Bytes, Value::String(text)) => self.length_prefixed(&to_bytes(text)?),
             (Type::Fixed(_, size), Value::String(text)) => {
                 ensure!(text.chars().count() == *size, "expected {size} bytes");
                 self.out.extend(to_bytes(text)?);
@@ -246,7 +249,7 @@ impl<'a> Encoder<'a> {
                 self.size(members.len());
                 for (key, item) in members {
                     self.budget.spend(key.len() / 16)?;
-                    self.sized(key.as_bytes());
+                    self.length_prefixed(key.as_bytes());
                     self.value(*kind, item, deeper(depth)?).map_err(|error| error.at(key))?;
                 }
                 self.out.extend((!members.is_empty()).then_some(0));
@@ -316,7 +319,7 @@ impl<'a> Encoder<'a> {
         write_zigzag(self.out, size as i64);
     }
 
-    fn sized(&mut self, bytes: &[u8]) {
+    fn length_prefixed(&mut self, bytes: &[u8]) {
         self.size(bytes.len());
         self.out.extend(bytes);
     }

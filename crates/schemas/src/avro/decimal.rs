@@ -19,7 +19,7 @@ pub(super) struct Decimal {
 
 impl Decimal {
     /// As the specification requires, an invalid logical type is ignored.
-    pub(super) fn of(schema: &Map<String, Value>) -> Option<Self> {
+    pub(super) fn from_schema(schema: &Map<String, Value>) -> Option<Self> {
         let number = |value: &Value| usize::try_from(value.as_u64()?).ok();
         let precision = number(schema.get("precision")?)?;
         let scale = schema.get("scale").map_or(Some(0), number)?;
@@ -35,8 +35,8 @@ impl Decimal {
         let text = BigInt::from_signed_bytes_be(bytes).to_string();
         let (sign, digits) = text.split_at(usize::from(text.starts_with('-')));
         let digits = format!("{digits:0>width$}", width = self.scale + 1);
-        let (whole, fraction) = digits.split_at(digits.len() - self.scale);
-        Ok(format!("{sign}{whole}{}{fraction}", if self.scale > 0 { "." } else { "" }).into())
+        let (integer, fraction) = digits.split_at(digits.len() - self.scale);
+        Ok(format!("{sign}{integer}{}{fraction}", if self.scale > 0 { "." } else { "" }).into())
     }
 
     /// The unscaled value in two's complement, extended to `size` bytes if that is given. It never rounds.
@@ -47,15 +47,15 @@ impl Decimal {
             _ => value.to_string(),
         };
         let (sign, unsigned) = text.split_at(usize::from(text.starts_with('-')));
-        let (whole, fraction) = unsigned.split_once('.').unwrap_or((unsigned, ""));
+        let (integer, fraction) = unsigned.split_once('.').unwrap_or((unsigned, ""));
         ensure!(
-            !whole.is_empty()
-                && whole.bytes().chain(fraction.bytes()).all(|it| it.is_ascii_digit()),
+            !integer.is_empty()
+                && integer.bytes().chain(fraction.bytes()).all(|it| it.is_ascii_digit()),
             "expected a decimal such as \"12.34\""
         );
         let (fraction, scale) = (fraction.trim_end_matches('0'), self.scale);
         ensure!(fraction.len() <= scale, "more than {scale} digits follow the decimal point");
-        let digits = format!("{whole}{fraction:0<scale$}");
+        let digits = format!("{integer}{fraction:0<scale$}");
         let (digits, precision) = (digits.trim_start_matches('0'), self.precision.min(DIGITS_MAX));
         ensure!(digits.len() <= precision, "the decimal has more than {precision} digits");
         ensure!(

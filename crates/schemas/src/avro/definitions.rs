@@ -12,23 +12,27 @@ use crate::limits::{check_name, parse_json};
 pub(super) type Definitions<'a> = BTreeMap<String, (&'a Value, String)>;
 
 /// Adds the definitions in a schema. A later one replaces an earlier one.
-pub(super) fn collect<'a>(schema: &'a Value, enclosing: &str, all: &mut Definitions<'a>) -> Result {
+pub(super) fn collect<'a>(
+    schema: &'a Value,
+    enclosing: &str,
+    definitions: &mut Definitions<'a>,
+) -> Result {
     if let Value::Array(branches) = schema {
-        return branches.iter().try_for_each(|it| collect(it, enclosing, all));
+        return branches.iter().try_for_each(|it| collect(it, enclosing, definitions));
     }
     match (schema["type"].as_str(), schema["name"].as_str()) {
         (Some("record" | "error" | "enum" | "fixed"), Some(name)) => {
             let full = qualify(name, schema["namespace"].as_str().unwrap_or(enclosing));
             check_name(full.len())?;
             for field in schema["fields"].as_array().into_iter().flatten() {
-                collect(&field["type"], split(&full).0, all)?;
+                collect(&field["type"], split(&full).0, definitions)?;
             }
-            all.insert(full, (schema, enclosing.to_owned()));
+            definitions.insert(full, (schema, enclosing.to_owned()));
             Ok(())
         }
-        (Some("array"), _) => collect(&schema["items"], enclosing, all),
-        (Some("map"), _) => collect(&schema["values"], enclosing, all),
-        (None, _) if schema.is_object() => collect(&schema["type"], enclosing, all),
+        (Some("array"), _) => collect(&schema["items"], enclosing, definitions),
+        (Some("map"), _) => collect(&schema["values"], enclosing, definitions),
+        (None, _) if schema.is_object() => collect(&schema["type"], enclosing, definitions),
         _ => Ok(()),
     }
 }

@@ -94,21 +94,21 @@ pub(crate) fn parse(text: &str, dependencies: &[Dependency<'_>]) -> Result<(Plan
     // As fields of one record, all documents share their names and are parsed in order.
     let mut fields = Vec::new();
     for document in &documents {
-        let mut own = Definitions::new();
-        definitions::collect(document, "", &mut own)?;
-        let structure = canonicalizer.document(document, own)?;
+        let mut local_definitions = Definitions::new();
+        definitions::collect(document, "", &mut local_definitions)?;
+        let structure = canonicalizer.document(document, local_definitions)?;
         // Moving a definition can nest the text more deeply than the input.
         measure_json(canonicalizer.text.as_bytes())?;
         fields.push(json!({"name": format!("f{}", fields.len()), "type": structure}));
     }
-    let mut all = json!({"type": "record", "name": "__documents"});
-    all["fields"] = Value::Array(fields);
-    let Schema::Record(all) = Schema::parse(all).map_err(Error::new)? else {
+    let mut wrapper = json!({"type": "record", "name": "__documents"});
+    wrapper["fields"] = Value::Array(fields);
+    let Schema::Record(wrapper) = Schema::parse(wrapper).map_err(Error::new)? else {
         unreachable!("it is a record")
     };
     let mut builder = Builder { types: Vec::new(), named: BTreeMap::new(), source: &canonicalizer };
     let mut root = 0;
-    for document in &all.fields {
+    for document in &wrapper.fields {
         root = builder.add(&document.schema)?;
     }
     builder.types.shrink_to_fit();
@@ -124,9 +124,9 @@ pub(crate) fn parse(text: &str, dependencies: &[Dependency<'_>]) -> Result<(Plan
 /// The canonical text with each referenced type defined at its first use, as in a generated class.
 pub(crate) fn inline(text: &str, dependencies: &[Dependency<'_>]) -> Result<String> {
     let documents = parse_documents(text, dependencies)?;
-    let (mut canonicalizer, mut all) = (Canonicalizer::default(), Definitions::new());
-    documents.iter().try_for_each(|it| definitions::collect(it, "", &mut all))?;
-    canonicalizer.document(&documents[dependencies.len()], all)?;
+    let (mut canonicalizer, mut all_definitions) = (Canonicalizer::default(), Definitions::new());
+    documents.iter().try_for_each(|it| definitions::collect(it, "", &mut all_definitions))?;
+    canonicalizer.document(&documents[dependencies.len()], all_definitions)?;
     Ok(canonicalizer.text)
 }
 

@@ -14,14 +14,18 @@ impl Plan {
         if self.is_raw() {
             return Ok(());
         }
-        let mut walk = Walk {
+        let mut walker = Walker {
             types: &self.types,
             input: Input(data),
             budget,
-            items: data.len() + EMPTY_ITEMS_MAX,
+            items_remaining: data.len() + EMPTY_ITEMS_MAX,
         };
-        walk.value(self.root, 0)?;
-        ensure!(walk.input.0.is_empty(), "{} bytes follow the end of the data", walk.input.0.len());
+        walker.value(self.root, 0)?;
+        ensure!(
+            walker.input.0.is_empty(),
+            "{} bytes follow the end of the data",
+            walker.input.0.len()
+        );
         Ok(())
     }
 
@@ -31,15 +35,15 @@ impl Plan {
     }
 }
 
-struct Walk<'a> {
+struct Walker<'a> {
     types: &'a [Type],
     input: Input<'a>,
     budget: &'a mut Budget,
     /// How many more array and map items there may be.
-    items: usize,
+    items_remaining: usize,
 }
 
-impl Walk<'_> {
+impl Walker<'_> {
     #[inline(always)]
     fn value(&mut self, kind: usize, depth: usize) -> Result {
         let input = &mut self.input;
@@ -56,8 +60,8 @@ impl Walk<'_> {
             Type::Long => _ = input.varint()?,
             Type::Float => _ = input.take(4)?,
             Type::Double => _ = input.take(8)?,
-            Type::Bytes => _ = input.sized()?,
-            Type::String => check_utf8(input.sized()?)?,
+            Type::Bytes => _ = input.length_prefixed()?,
+            Type::String => check_utf8(input.length_prefixed()?)?,
             Type::Fixed(_, size) => _ = input.take(*size)?,
             Type::Enum { name, symbols, .. } => {
                 let index = input.size()?;
@@ -94,13 +98,13 @@ impl Walk<'_> {
     fn blocks(&mut self, item: usize, has_keys: bool, depth: usize) -> Result {
         let mut first = 0;
         while let Some((count, size)) = next_block(&mut self.input)? {
-            ensure!(count <= self.items, "{count} items are more than the data can hold");
-            self.items -= count;
+            ensure!(count <= self.items_remaining, "{count} items are more than the data can hold");
+            self.items_remaining -= count;
             self.budget.spend(count)?;
             let before = self.input.0.len();
             for index in first..first + count {
                 if has_keys {
-                    check_utf8(self.input.sized()?)?;
+                    check_utf8(self.input.length_prefixed()?)?;
                 }
                 self.value(item, depth).map_err(|error| error.at_index(index))?;
             }

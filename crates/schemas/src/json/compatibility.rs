@@ -8,19 +8,26 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-use super::constraints::{Case, TYPES, allows_type, allows_value, stricter_unless, type_of};
+use super::constraints::{Case, TYPES, allows_type, allows_value, ensure_implied, type_of};
 use super::graph::{Graph, Node};
 use super::pattern::Pattern;
 use crate::error::{bail, ensure};
 use crate::{Budget, Error, Result};
 
 /// Bounds the recursion, which follows references.
-const STEPS_DEEP_MAX: usize = 256;
+const DEPTH_MAX: usize = 256;
 
 pub(super) fn can_read(reader: &Graph, writer: &Graph, budget: &mut Budget) -> Result {
     let (reader, writer) = (&reader.nodes[..], &writer.nodes[..]);
-    Comparison { reader, writer, budget, open: BTreeSet::new(), uses_defaults: true, depth: 0 }
-        .check(&[0], 0)
+    Comparison {
+        reader,
+        writer,
+        budget,
+        in_progress: BTreeSet::new(),
+        uses_defaults: true,
+        depth: 0,
+    }
+    .check(&[0], 0)
 }
 
 struct Comparison<'a> {
@@ -28,7 +35,7 @@ struct Comparison<'a> {
     writer: &'a [Node],
     budget: &'a mut Budget,
     /// Comparisons in progress. A recursive schema may assume that they succeed.
-    open: BTreeSet<(Vec<usize>, usize)>,
+    in_progress: BTreeSet<(Vec<usize>, usize)>,
     /// Whether the reader fills in missing properties.
     uses_defaults: bool,
     depth: usize,
@@ -38,21 +45,21 @@ impl<'a> Comparison<'a> {
     /// Checks that `read` accepts the values that match all of `written`.
     fn check(&mut self, written: &[usize], read: usize) -> Result {
         let key = (written.to_vec(), read);
-        if self.has_equal(written, read)? || !self.open.insert(key.clone()) {
+        if self.has_equal(written, read)? || !self.in_progress.insert(key.clone()) {
             return Ok(());
         }
         let result = self.check_alternatives(written, read);
-        self.open.remove(&key);
+        self.in_progress.remove(&key);
         result
     }
 
     fn check_alternatives(&mut self, written: &[usize], read: usize) -> Result {
         let writer = self.writer;
         let mut alternatives = vec![(BTreeSet::new(), written.to_vec(), Vec::new())];
-        while let Some((mut all, mut pending, mut choices)) = alternatives.pop() {
+        while let Some((mut visited, mut pending, mut choices)) = alternatives.pop() {
             while let Some(index) = pending.pop() {
                 self.budget.spend(1)?;
-                if all.insert(index) {
+                if visited.insert(index) {
                     pending.extend(writer[index].all("allOf"));
                     choices.extend(
                         ["anyOf", "oneOf"].iter().filter_map(|it| writer[index].children.get(it)),
@@ -60,12 +67,14 @@ impl<'a> Comparison<'a> {
                 }
             }
             let Some(branches) = choices.pop() else {
-                self.check_cases(&Vec::from_iter(all), read)?;
+                self.check_cases(&Vec::from_iter(visited), read)?;
                 continue;
             };
-            self.budget.spend(branches.len() * (all.len() + choices.len()))?;
+            self.budget.spend(branches.len() * (visited.len() + choices.len()))?;
             alternatives.extend(
-                branches.iter().map(|(_, branch)| (all.clone(), vec![*branch], choices.clone())),
+                branches
+                    .iter()
+                    .map(|(_, branch)| (visited.clone(), vec![*branch], choices.clone())),
             );
         }
         Ok(())
@@ -90,10 +99,7 @@ impl<'a> Comparison<'a> {
     }
 
     fn accepts(&mut self, case: &Case<'_>, read: usize) -> Result {
-        ensure!(
-            self.depth < STEPS_DEEP_MAX,
-            "the change is more than {STEPS_DEEP_MAX} subschemas deep"
-        );
+        ensure!(self.depth < DEPTH_MAX, "the change is more than {DEPTH_MAX} subschemas deep");
         self.budget.spend(4 + weight(&self.reader[read]))?;
         if self.has_equal(case.indexes, read)? {
             return Ok(());
@@ -130,7 +136,7 @@ impl<'a> Comparison<'a> {
     }
 
     fn check_branches(&mut self, case: &Case<'_>, reader: &Node, keyword: &str) -> Result {
-        let mut result = stricter_unless(reader.named(keyword).is_empty(), keyword);
+        let mut result = ensure_implied(reader.named(keyword).is_empty(), keyword);
         for branch in reader.all(keyword) {
             self.budget.spend(1)?;
             if result.is_err() && allows_type(&self.reader[branch], case.kind) {
@@ -149,7 +155,7 @@ impl<'a> Comparison<'a> {
             .max()
             .unwrap_or(0);
         self.budget.spend(prefix * case.nodes.len())?;
-        for index in (0..=prefix).take_while(|index| (*index as f64) < case.most("maxItems")) {
+        for index in (0..=prefix).take_while(|index| (*index as f64) < case.max_size("maxItems")) {
             if let Some(read) = reader.item(index).or(reader.all("unevaluatedItems").next()) {
                 let written: Vec<_> = case
                     .nodes
@@ -171,14 +177,16 @@ impl<'a> Comparison<'a> {
             (bound("minContains", 1.0), bound("maxContains", f64::INFINITY))
         };
         let (min, max) = bounds(reader);
-        let (mut has_enough, mut has_few) = (min == 0.0, case.most("maxItems") <= max);
+        let (mut reaches_min, mut is_within_max) = (min == 0.0, case.max_size("maxItems") <= max);
         for writer in case.nodes {
             let Some(written) = writer.all("contains").next() else { continue };
-            let (least, most) = bounds(writer);
-            has_enough = has_enough || (least >= min && self.check(&[written], read).is_ok());
-            has_few = has_few || (most <= max && self.are_equal(vec![(written, read)])?);
+            let (writer_min, writer_max) = bounds(writer);
+            reaches_min =
+                reaches_min || (writer_min >= min && self.check(&[written], read).is_ok());
+            is_within_max =
+                is_within_max || (writer_max <= max && self.are_equal(vec![(written, read)])?);
         }
-        stricter_unless(has_enough && has_few, "contains")
+        ensure_implied(reaches_min && is_within_max, "contains")
     }
 
     /// The writer must exclude all that the reader does, so the two swap their roles.
@@ -187,12 +195,12 @@ impl<'a> Comparison<'a> {
             reader: self.writer,
             writer: self.reader,
             budget: self.budget,
-            open: BTreeSet::new(),
+            in_progress: BTreeSet::new(),
             uses_defaults: false,
             depth: self.depth,
         };
         let mut written = case.nodes.iter().flat_map(|it| it.all("not"));
-        stricter_unless(written.any(|it| swapped.check(&[excluded], it).is_ok()), "not")
+        ensure_implied(written.any(|it| swapped.check(&[excluded], it).is_ok()), "not")
     }
 
     fn check_required(&mut self, case: &Case<'_>, reader: &Node) -> Result {
@@ -207,21 +215,25 @@ impl<'a> Comparison<'a> {
                 );
             }
         }
-        for (name, wanted) in reader.get("dependentRequired").as_object().into_iter().flatten() {
+        for (name, dependencies) in
+            reader.get("dependentRequired").as_object().into_iter().flatten()
+        {
             self.budget.spend(case.nodes.len())?;
             let implied: BTreeSet<_> = case
                 .nodes
                 .iter()
                 .flat_map(|it| strings(&it.get("dependentRequired")[name]))
                 .collect();
-            let is_implied = strings(wanted).all(|it| present.contains(it) || implied.contains(it));
-            stricter_unless(is_implied, "dependency").map_err(|error| error.at(name))?;
+            let is_implied =
+                strings(dependencies).all(|it| present.contains(it) || implied.contains(it));
+            ensure_implied(is_implied, "dependency").map_err(|error| error.at(name))?;
         }
         for (name, read) in reader.named("dependentSchemas") {
-            let all = case.nodes.iter().flat_map(|it| it.named("dependentSchemas"));
-            self.budget.spend(all.clone().count())?;
-            let written: Vec<_> = all.filter(|it| it.0 == *name).map(|it| it.1).collect();
-            stricter_unless(self.check(&written, *read).is_ok(), "dependency")
+            let dependent_schemas = case.nodes.iter().flat_map(|it| it.named("dependentSchemas"));
+            self.budget.spend(dependent_schemas.clone().count())?;
+            let written: Vec<_> =
+                dependent_schemas.filter(|it| it.0 == *name).map(|it| it.1).collect();
+            ensure_implied(self.check(&written, *read).is_ok(), "dependency")
                 .map_err(|error| error.at(name))?;
         }
         self.check_unchanged(case, reader, &["propertyNames"])
@@ -244,32 +256,33 @@ impl<'a> Comparison<'a> {
             }
             for read in self.subschemas(reader, name, true)? {
                 self.check(&written, read).map_err(|error| {
-                    if written.is_empty() { open_content() } else { error }.at(name)
+                    if written.is_empty() { open_content_error() } else { error }.at(name)
                 })?;
             }
         }
         // The remaining names match one of the patterns, or none.
         for pattern in declared("patternProperties").into_iter().map(Some).chain([None]) {
             self.budget.spend(writers.len())?;
-            let own = |node: &Node| {
+            let pattern_schema = |node: &Node| {
                 node.named("patternProperties")
                     .iter()
                     .find(|(it, _)| Some(it.as_str()) == pattern)
                     .map(|it| it.1)
             };
-            let Some(read) =
-                own(reader).or(additional(reader)).or(reader.all("unevaluatedProperties").next())
+            let Some(read) = pattern_schema(reader)
+                .or(additional(reader))
+                .or(reader.all("unevaluatedProperties").next())
             else {
                 continue;
             };
             let mut written = Vec::new();
             for node in &writers {
                 written.extend(
-                    own(node)
+                    pattern_schema(node)
                         .or(additional(node))
                         .or(self.unevaluated_property(node, None, false)?),
                 );
-                if own(reader).is_some() && own(node).is_none() {
+                if pattern_schema(reader).is_some() && pattern_schema(node).is_none() {
                     // A name may match both this pattern and one of the writer's.
                     node.all("patternProperties")
                         .try_for_each(|it| self.check(&[it], read))
@@ -284,18 +297,18 @@ impl<'a> Comparison<'a> {
     /// The subschemas of `node` that apply to a property.
     fn subschemas(&mut self, node: &'a Node, name: &str, is_reader: bool) -> Result<Vec<usize>> {
         self.budget.spend(1)?;
-        let mut found = Vec::from_iter(node.property(name));
+        let mut applicable = Vec::from_iter(node.property(name));
         for (pattern, child) in node.name_patterns.iter().zip(node.all("patternProperties")) {
-            found.extend(self.matches(pattern, name)?.then_some(child));
+            applicable.extend(self.matches(pattern, name)?.then_some(child));
         }
-        if found.is_empty() {
-            found.extend(additional(node).or(self.unevaluated_property(
+        if applicable.is_empty() {
+            applicable.extend(additional(node).or(self.unevaluated_property(
                 node,
                 Some(name),
                 is_reader,
             )?));
         }
-        Ok(found)
+        Ok(applicable)
     }
 
     /// `unevaluatedProperties`, if it may apply to a reader's property, or must apply to a writer's.
@@ -357,11 +370,11 @@ impl<'a> Comparison<'a> {
     }
 
     fn are_equal(&mut self, mut pairs: Vec<(usize, usize)>) -> Result<bool> {
-        let mut seen = BTreeSet::new();
+        let mut visited = BTreeSet::new();
         while let Some(pair) = pairs.pop() {
             let (writer, reader, before) =
                 (&self.writer[pair.0], &self.reader[pair.1], pairs.len());
-            let is_equal = !seen.insert(pair)
+            let is_equal = !visited.insert(pair)
                 || (writer.assertions == reader.assertions
                     && writer.children.len() == reader.children.len()
                     && writer.children.keys().all(|it| pair_up(writer, reader, it, &mut pairs)));
@@ -380,7 +393,7 @@ fn pair_up(writer: &Node, reader: &Node, keyword: &str, pairs: &mut Vec<(usize, 
     writer.named(keyword).iter().map(|it| &it.0).eq(reader.named(keyword).iter().map(|it| &it.0))
 }
 
-fn open_content() -> Error {
+fn open_content_error() -> Error {
     Error::new(
         "the writer allows any value here, because it does not declare the property and does not \
          set \"additionalProperties\": false",

@@ -70,7 +70,7 @@ impl Case<'_> {
                 self.check_size(reader, "minLength", "maxLength")
             }
             "array" => {
-                if *reader.get("uniqueItems") == true && self.most("maxItems") > 1.0 {
+                if *reader.get("uniqueItems") == true && self.max_size("maxItems") > 1.0 {
                     self.check_equal(reader, "uniqueItems")?;
                 }
                 self.check_size(reader, "minItems", "maxItems")
@@ -81,9 +81,10 @@ impl Case<'_> {
     }
 
     pub(super) fn check_equal(&self, reader: &Node, keyword: &str) -> Result {
-        let wanted = reader.get(keyword);
-        stricter_unless(
-            wanted.is_null() || self.nodes.iter().any(|it| it.get(keyword) == wanted),
+        let required_value = reader.get(keyword);
+        ensure_implied(
+            required_value.is_null()
+                || self.nodes.iter().any(|it| it.get(keyword) == required_value),
             keyword,
         )
     }
@@ -104,9 +105,10 @@ impl Case<'_> {
                 })
                 .collect();
             for (keyword, is_open) in [(inclusive, false), (exclusive, true)] {
-                let wanted = reader.get(keyword).as_f64().map(|it| (sign * it, is_open));
-                stricter_unless(
-                    wanted.is_none_or(|wanted| bounds.iter().any(|it| *it >= wanted)),
+                let reader_bound = reader.get(keyword).as_f64().map(|it| (sign * it, is_open));
+                ensure_implied(
+                    reader_bound
+                        .is_none_or(|reader_bound| bounds.iter().any(|it| *it >= reader_bound)),
                     keyword,
                 )?;
             }
@@ -115,7 +117,7 @@ impl Case<'_> {
         let steps =
             self.numbers("multipleOf").chain(exact).chain((self.kind == "integer").then_some(1.0));
         let mut ratios = steps.map(|step| step / divisor);
-        stricter_unless(
+        ensure_implied(
             ratios.any(|it| (it - it.round()).abs() <= it.abs() * 4.0 * f64::EPSILON),
             "multipleOf",
         )
@@ -127,17 +129,17 @@ impl Case<'_> {
             .iter()
             .filter_map(|it| it.get("required").as_array())
             .filter(|_| self.kind == "object");
-        let least = self
+        let min_size = self
             .numbers(min)
             .chain(self.size())
             .chain(required.map(|it| it.len() as f64))
             .fold(0.0, f64::max);
-        stricter_unless(reader.get(min).as_f64().is_none_or(|it| least >= it), min)?;
-        stricter_unless(reader.get(max).as_f64().is_none_or(|it| self.most(max) <= it), max)
+        ensure_implied(reader.get(min).as_f64().is_none_or(|it| min_size >= it), min)?;
+        ensure_implied(reader.get(max).as_f64().is_none_or(|it| self.max_size(max) <= it), max)
     }
 
     /// The writer's upper bound on a size.
-    pub(super) fn most(&self, keyword: &str) -> f64 {
+    pub(super) fn max_size(&self, keyword: &str) -> f64 {
         self.numbers(keyword).chain(self.size()).fold(f64::INFINITY, f64::min)
     }
 
@@ -154,7 +156,7 @@ impl Case<'_> {
     }
 }
 
-pub(super) fn stricter_unless(is_implied: bool, keyword: &str) -> Result {
+pub(super) fn ensure_implied(is_implied: bool, keyword: &str) -> Result {
     ensure!(is_implied, "the reader's {keyword} rejects values that the writer allows");
     Ok(())
 }

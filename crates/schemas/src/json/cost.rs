@@ -20,9 +20,13 @@ pub(super) fn charge(graph: &Graph, document: &Value, budget: &mut Budget) -> Re
 
 /// Whether the cause of a failure may be looked for. That takes memory for each way in which a subschema is reached.
 pub(super) fn can_explain(graph: &Graph, document: &Value, budget: &mut Budget) -> bool {
-    let own = &mut Budget::new(EXPLANATION_STEPS_MAX);
-    let result = Estimate { graph, budget: own, is_cached: false }.value(vec![0], "", document);
-    budget.spend(own.used()).and(result).is_ok()
+    let explanation_budget = &mut Budget::new(EXPLANATION_STEPS_MAX);
+    let result = Estimate { graph, budget: explanation_budget, is_cached: false }.value(
+        vec![0],
+        "",
+        document,
+    );
+    budget.spend(explanation_budget.used()).and(result).is_ok()
 }
 
 struct Estimate<'a> {
@@ -34,10 +38,10 @@ struct Estimate<'a> {
 impl Estimate<'_> {
     /// Returns the size of the value, in steps of comparing it.
     fn value(&mut self, mut pending: Vec<usize>, key: &str, value: &Value) -> Result<usize> {
-        let (mut nodes, mut seen) = (Vec::new(), BTreeSet::new());
+        let (mut nodes, mut visited) = (Vec::new(), BTreeSet::new());
         while let Some(index) = pending.pop() {
             self.budget.spend(STEPS_PER_VALUE)?;
-            if !self.is_cached || seen.insert(index) {
+            if !self.is_cached || visited.insert(index) {
                 nodes.push(&self.graph.nodes[index]);
                 pending.extend(self.graph.nodes[index].in_place());
             }
@@ -52,7 +56,7 @@ impl Estimate<'_> {
                 self.budget.spend(1)?;
                 pattern.charge(key, self.graph.names_backtrack, self.budget)?;
             }
-            let own = |node: &Node| {
+            let child_schema = |node: &Node| {
                 if value.is_array() {
                     node.all("prefixItems").nth(index)
                 } else {
@@ -60,7 +64,10 @@ impl Estimate<'_> {
                 }
             };
             size += self.value(
-                nodes.iter().flat_map(|it| it.children_of(&ANY_CHILD).chain(own(it))).collect(),
+                nodes
+                    .iter()
+                    .flat_map(|it| it.children_of(&ANY_CHILD).chain(child_schema(it)))
+                    .collect(),
                 key,
                 child,
             )?;
@@ -71,11 +78,12 @@ impl Estimate<'_> {
                 // The node may be part of `propertyNames`.
                 pattern.charge(key, false, self.budget)?;
             }
-            let reading = text_bytes / 16;
-            let comparing =
+            let read_steps = text_bytes / 16;
+            let compare_steps =
                 if *node.get("uniqueItems") == true { size * STEPS_PER_VALUE } else { 0 };
-            self.budget
-                .spend(node.bytes / 16 + node.named("properties").len() + reading + comparing)?;
+            self.budget.spend(
+                node.bytes / 16 + node.named("properties").len() + read_steps + compare_steps,
+            )?;
         }
         Ok(size)
     }

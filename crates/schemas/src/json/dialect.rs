@@ -59,8 +59,8 @@ fn adapt_subschema(schema: &mut Value, renames: &Renames) {
                 }
             }
             ("required", Value::Array(names)) => {
-                let mut seen = BTreeSet::new();
-                names.retain(|it| seen.insert(it.to_string()));
+                let mut unique = BTreeSet::new();
+                names.retain(|it| unique.insert(it.to_string()));
             }
             (keyword, Value::Object(named)) if NAMED.contains(&keyword) => {
                 if keyword == "patternProperties" {

@@ -119,14 +119,14 @@ impl Graph {
     pub(super) fn new(registry: &Registry<'_>, draft: Draft) -> Result<Self> {
         let base = registry.resolver(jsonschema::uri::from_str(BASE).map_err(Error::new)?);
         let root = base.lookup("").map_err(Error::new)?.contents();
-        let mut found = vec![(
+        let mut discovered = vec![(
             root,
             base.in_subresource(draft.create_resource_ref(root)).map_err(Error::new)?,
             draft,
         )];
         let mut indexes = BTreeMap::from([(std::ptr::from_ref(root), 0)]);
         let (mut nodes, mut elements) = (Vec::new(), Elements::default());
-        while let Some((schema, resolver, draft)) = found.get(nodes.len()).cloned() {
+        while let Some((schema, resolver, draft)) = discovered.get(nodes.len()).cloned() {
             elements.add(0)?;
             let (mut node, subschemas) = read(schema, draft)?;
             let mut targets = Vec::new();
@@ -146,8 +146,8 @@ impl Graph {
             }
             for (keyword, name, target) in targets {
                 let index = *indexes.entry(std::ptr::from_ref(target.0)).or_insert_with(|| {
-                    found.push(target);
-                    found.len() - 1
+                    discovered.push(target);
+                    discovered.len() - 1
                 });
                 node.children.entry(keyword).or_default().push((name.to_owned(), index));
             }
@@ -179,9 +179,9 @@ impl Graph {
     }
 
     fn compile_patterns(&mut self) -> Result {
-        let of_names = self.nodes.iter().flat_map(|it| it.named("patternProperties"));
-        let of_strings = self.nodes.iter().filter_map(|it| it.get("pattern").as_str());
-        let texts: BTreeSet<_> = of_strings.chain(of_names.map(|it| it.0.as_str())).collect();
+        let name_keys = self.nodes.iter().flat_map(|it| it.named("patternProperties"));
+        let string_patterns = self.nodes.iter().filter_map(|it| it.get("pattern").as_str());
+        let texts: BTreeSet<_> = string_patterns.chain(name_keys.map(|it| it.0.as_str())).collect();
         ensure!(texts.len() <= PATTERNS_MAX, "more than {PATTERNS_MAX} different patterns");
         let (bytes_max, mut matcher_bytes) = (compiled_pattern_bytes_max(texts.len()), 0);
         for text in texts {

@@ -119,9 +119,9 @@ fn check_paths(value: &Value, bytes: usize) -> Result {
 
 /// Removes the whitespace from valid JSON and keeps the order of members.
 pub(crate) fn minify(text: &[u8]) -> String {
-    let kept =
+    let retained =
         mark_strings(text).filter(|(byte, is_quoted)| *is_quoted || !byte.is_ascii_whitespace());
-    String::from_utf8_lossy(&kept.map(|(byte, _)| byte).collect::<Vec<_>>()).into_owned()
+    String::from_utf8_lossy(&retained.map(|(byte, _)| byte).collect::<Vec<_>>()).into_owned()
 }
 
 /// Resolves a URI to the reference whose name it ends with.

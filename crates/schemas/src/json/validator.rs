@@ -48,21 +48,21 @@ pub(super) fn build(
 }
 
 fn translations(graph: &Graph) -> Option<Renames> {
-    let mut all = Renames::new();
+    let mut renames = Renames::new();
     for (text, pattern) in graph.name_patterns().collect::<BTreeMap<_, _>>() {
         let java = Java::parse(text).ok().filter(|_| pattern.is_java())?;
         let mut translated =
             if graph.names_backtrack { java.to_fancy_syntax() } else { java.to_linear_syntax() }?;
         // Different patterns can have one translation.
-        while all.values().any(|it| *it == translated) {
+        while renames.values().any(|it| *it == translated) {
             translated += "(?:)";
         }
-        all.insert(
+        renames.insert(
             text.to_owned(),
             Some(translated).filter(|it| it.len() <= TRANSLATION_BYTES_MAX)?,
         );
     }
-    Some(all)
+    Some(renames)
 }
 
 fn compile(resolved: &Resolved, graph: &Graph, syntax: PatternSyntax) -> Result<Validator> {

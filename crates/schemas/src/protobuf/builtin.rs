@@ -1,8 +1,8 @@
 //! Declarations for the imports that serializers use without registering them, apart from `google/protobuf/`.
 
 pub(super) fn source(name: &str) -> Option<String> {
-    let (folder, file) = name.strip_suffix(".proto")?.rsplit_once('/')?;
-    let body = match (folder, file) {
+    let (dir, file) = name.strip_suffix(".proto")?.rsplit_once('/')?;
+    let body = match (dir, file) {
         ("confluent", "meta") => {
             let extensions = [
                 ("File", "file"),
@@ -11,8 +11,8 @@ pub(super) fn source(name: &str) -> Option<String> {
                 ("Enum", "enum"),
                 ("EnumValue", "enum_value"),
             ]
-            .map(|(of, name)| {
-                format!("extend google.protobuf.{of}Options {{ Meta {name}_meta = 1088; }}")
+            .map(|(target, name)| {
+                format!("extend google.protobuf.{target}Options {{ Meta {name}_meta = 1088; }}")
             });
             import("descriptor")
                 + &message("Meta", "string doc;map<string, string> params;repeated string tags")
@@ -25,7 +25,7 @@ pub(super) fn source(name: &str) -> Option<String> {
         ("google/type", _) => google_type(file)?,
         _ => return None,
     };
-    let package = folder.trim_end_matches('s').replace('/', ".");
+    let package = dir.trim_end_matches('s').replace('/', ".");
     Some(format!("syntax = \"proto3\"; package {package}; {body}"))
 }
 

@@ -16,21 +16,21 @@ pub(crate) fn can_read(reader: &FileDescriptor, writer: &FileDescriptor) -> Resu
     let (read, written) = (reader.package_name(), writer.package_name());
     ensure!(read == written, "the package {written:?} differs from {read:?}");
     // Any message of the file can be a record. Imported messages matter only where a field uses them.
-    let own = writer
+    let declared = writer
         .parent_pool()
         .all_messages()
         .filter(|it| it.parent_file() == *writer && !it.is_map_entry());
     let mut pending = Vec::new();
-    for written in own {
+    for written in declared {
         let Some(read) = reader.parent_pool().get_message_by_name(written.full_name()) else {
             bail!("the reader lacks the message {}", written.full_name())
         };
         pending.push((read, written));
     }
-    let mut seen = BTreeSet::new();
+    let mut visited = BTreeSet::new();
     while let Some((read, written)) = pending.pop() {
-        if seen.insert([&read, &written].map(|it| it.full_name().to_owned())) {
-            ensure!(seen.len() <= ELEMENTS_MAX, "more than {ELEMENTS_MAX} pairs of messages");
+        if visited.insert([&read, &written].map(|it| it.full_name().to_owned())) {
+            ensure!(visited.len() <= ELEMENTS_MAX, "more than {ELEMENTS_MAX} pairs of messages");
             message(&read, &written, &mut pending)
                 .map_err(|error| error.at(written.full_name()))?;
         }
@@ -43,10 +43,10 @@ fn message(
     writer: &MessageDescriptor,
     pending: &mut Pending,
 ) -> Result {
-    for (one, other) in [(reader, writer), (writer, reader)] {
+    for (side, other) in [(reader, writer), (writer, reader)] {
         let is_unmatched =
             |it: &FieldDescriptor| other.get_field(it.number()).is_none_or(|it| !it.is_required());
-        if let Some(field) = one.fields().find(|it| it.is_required() && is_unmatched(it)) {
+        if let Some(field) = side.fields().find(|it| it.is_required() && is_unmatched(it)) {
             return Err(Error::new("it is required in only one of the schemas").at(field.name()));
         }
     }
@@ -54,7 +54,7 @@ fn message(
     for written in writer.fields() {
         match reader.get_field(written.number()) {
             Some(read) => field(&read, &written, pending),
-            None if oneof_of(&written).is_some_and(|it| oneofs.contains(it.name())) => {
+            None if real_oneof(&written).is_some_and(|it| oneofs.contains(it.name())) => {
                 Err(Error::new("the reader's oneof lacks it"))
             }
             None => Ok(()),
@@ -65,7 +65,7 @@ fn message(
         let mut written = oneof.fields().filter_map(|it| writer.get_field(it.number()));
         if let Some(first) = written.next()
             && let Some(other) =
-                written.find(|it| oneof_of(it).is_none() || oneof_of(it) != oneof_of(&first))
+                written.find(|it| real_oneof(it).is_none() || real_oneof(it) != real_oneof(&first))
         {
             let reason = format!(
                 "the writer can set it together with {}, but the reader has both in a oneof",
@@ -77,7 +77,7 @@ fn message(
     Ok(())
 }
 
-fn oneof_of(field: &FieldDescriptor) -> Option<OneofDescriptor> {
+fn real_oneof(field: &FieldDescriptor) -> Option<OneofDescriptor> {
     field.containing_oneof().filter(|it| !it.is_synthetic())
 }
 

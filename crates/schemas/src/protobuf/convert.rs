@@ -82,12 +82,12 @@ pub(crate) fn decode(
     };
     let mut decoded = read(name).map_err(Error::new)?;
     // Most payloads are valid as any message, so only their fields show which numbering the producer used.
-    let fits = |it: &DynamicMessage| it.unknown_fields().next().is_none();
-    if let Some(other) = plan.counting_entries(payload, budget).filter(|it| *it != name)
-        && let Some(alternative) = read(other).ok().filter(fits)
+    let has_no_unknown_fields = |it: &DynamicMessage| it.unknown_fields().next().is_none();
+    if let Some(other) = plan.name_by_descriptor_numbering(payload, budget).filter(|it| *it != name)
+        && let Some(alternative) = read(other).ok().filter(has_no_unknown_fields)
     {
         ensure!(
-            !fits(&decoded),
+            !has_no_unknown_fields(&decoded),
             "it is {name} if a Java producer wrote it, and {other} otherwise; hint: declare nested \
              messages before map fields"
         );

@@ -8,10 +8,11 @@ use super::print::type_name;
 
 /// Equal for two schemas with the same text if their imports give a record the same meaning.
 pub(crate) fn describe_imports(file: &FileDescriptor) -> String {
-    let own = file.parent_pool().all_messages().filter(|it| it.parent_file() == *file);
-    let (mut pending, mut described) = (Vec::from_iter(own.map(Kind::Message)), BTreeMap::new());
+    let declared = file.parent_pool().all_messages().filter(|it| it.parent_file() == *file);
+    let (mut pending, mut descriptions) =
+        (Vec::from_iter(declared.map(Kind::Message)), BTreeMap::new());
     while let Some(kind) = pending.pop() {
-        described.entry(type_name(&kind)).or_insert_with(|| match &kind {
+        descriptions.entry(type_name(&kind)).or_insert_with(|| match &kind {
             Kind::Message(message) => {
                 pending.extend(message.fields().map(|it| it.kind()));
                 let fields = message.fields().map(|it| {
@@ -29,5 +30,5 @@ pub(crate) fn describe_imports(file: &FileDescriptor) -> String {
             _ => String::new(),
         });
     }
-    format!("{described:?}")
+    format!("{descriptions:?}")
 }

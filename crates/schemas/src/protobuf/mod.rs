@@ -82,7 +82,7 @@ pub(crate) fn parse(text: &str, dependencies: &[Dependency<'_>]) -> Result<(Comp
     let source = File::from_source(ROOT, &text).map_err(|it| with_position(&it))?;
     // Finding placeholders takes quadratic time.
     count_file(&mut Elements::default(), source.file_descriptor_proto())?;
-    let numbering = Numbering::of(source.file_descriptor_proto());
+    let numbering = Numbering::from_source(source.file_descriptor_proto());
     let mut error = match compile(placeholder::resolve(&source), dependencies) {
         Ok(file) => return Ok((Compiled { file, numbering }, text)),
         Err(error) => error,

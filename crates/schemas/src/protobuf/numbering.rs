@@ -18,7 +18,7 @@ pub(crate) struct Numbering {
 
 impl Numbering {
     /// `source` is parsed but not compiled, so the `map_entry` option of a declared entry is not interpreted yet.
-    pub(super) fn of(source: &FileDescriptorProto) -> Self {
+    pub(super) fn from_source(source: &FileDescriptorProto) -> Self {
         fn collect(scope: &str, messages: &[DescriptorProto], implied: &mut BTreeSet<String>) {
             for (index, message) in messages.iter().enumerate() {
                 let name = format!("{scope}.{}", message.name());

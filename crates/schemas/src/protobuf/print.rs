@@ -301,10 +301,10 @@ fn members(message: &DynamicMessage, [open, close]: [char; 2], separator: &str) 
     let extensions = message
         .extensions()
         .map(|(it, value)| (format!("{open}{}{close}", it.full_name()), it.kind(), value));
-    let each = fields.chain(extensions).flat_map(|(name, kind, value)| {
+    let assignments = fields.chain(extensions).flat_map(|(name, kind, value)| {
         literals(value, &kind).into_iter().map(move |it| format!("{name}{separator}{it}"))
     });
-    each.collect()
+    assignments.collect()
 }
 
 /// A value in text format, or each element of a list or map.

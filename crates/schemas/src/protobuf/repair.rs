@@ -45,8 +45,8 @@ pub(super) fn candidates(text: &str, source: &FileDescriptorProto) -> Vec<String
     let qualified = inner_scopes.fold(imported.clone(), |text, scope| {
         text.replace(&format!("({scope}."), &format!("(.{scope}."))
     });
-    let mut all = vec![imported, qualified];
-    all.dedup();
-    all.retain(|it| it != text);
-    all
+    let mut candidates = vec![imported, qualified];
+    candidates.dedup();
+    candidates.retain(|it| it != text);
+    candidates
 }

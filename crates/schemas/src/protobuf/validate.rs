@@ -62,11 +62,11 @@ enum Content {
 
 impl Plan {
     pub(crate) fn new(Compiled { file, numbering }: &Compiled) -> Self {
-        let all: Vec<_> = file.parent_pool().all_messages().collect();
+        let descriptors: Vec<_> = file.parent_pool().all_messages().collect();
         let indexes: BTreeMap<_, _> =
-            all.iter().map(MessageDescriptor::full_name).zip(0..).collect();
+            descriptors.iter().map(MessageDescriptor::full_name).zip(0..).collect();
         let index = |message: MessageDescriptor| indexes[message.full_name()];
-        let messages = all.iter().map(|message| {
+        let messages = descriptors.iter().map(|message| {
             let mut required = 0..;
             let is_proto2 = message.parent_file().syntax() == Syntax::Proto2;
             let field = |field: FieldDescriptor| {
@@ -126,7 +126,7 @@ impl Plan {
         };
         // The producer may have counted the entries of map fields.
         let in_descriptor = self.select(payload, 1).filter(|(message, _)| {
-            !message.is_map_entry && in_text.is_none_or(|(tried, _)| tried.name != message.name)
+            !message.is_map_entry && in_text.is_none_or(|(first, _)| first.name != message.name)
         });
         let Some((message, data)) = in_descriptor else { return Err(error) };
         match self.message(message, &mut Input(data), None, 0, budget) {
@@ -136,7 +136,7 @@ impl Plan {
     }
 
     /// The name of the message that the payload is if its producer counted entries, if it is valid as that.
-    pub(super) fn counting_entries(
+    pub(super) fn name_by_descriptor_numbering(
         &self,
         payload: Payload<'_>,
         budget: &mut Budget,
@@ -171,12 +171,12 @@ impl Plan {
     ) -> Result {
         let depth = deeper(depth)?;
         // Only a message with more than 64 required fields allocates.
-        let (mut few, mut many) = ([0u64], Vec::new());
-        let seen = if message.required <= 64 {
-            &mut few[..]
+        let (mut inline_bits, mut heap_bits) = ([0u64], Vec::new());
+        let present = if message.required <= 64 {
+            &mut inline_bits[..]
         } else {
-            many.resize(message.required.div_ceil(64), 0);
-            &mut many[..]
+            heap_bits.resize(message.required.div_ceil(64), 0);
+            &mut heap_bits[..]
         };
         while group.is_some() || !input.0.is_empty() {
             budget.spend(1)?;
@@ -198,12 +198,12 @@ impl Plan {
             }
             .map_err(|error| error.at(&field.name))?;
             if let Some(position) = field.required {
-                seen[position / 64] |= 1 << (position % 64);
+                present[position / 64] |= 1 << (position % 64);
             }
         }
         if message.required > 0 {
             budget.spend(message.fields.len())?;
-            let is_missing = |position: usize| seen[position / 64] & (1 << (position % 64)) == 0;
+            let is_missing = |position: usize| present[position / 64] & (1 << (position % 64)) == 0;
             if let Some(field) =
                 message.fields.iter().find(|it| it.required.is_some_and(is_missing))
             {
@@ -245,8 +245,8 @@ impl Message {
     #[inline]
     fn field(&self, number: u32) -> Option<&Field> {
         // Fields are usually numbered from 1 without gaps.
-        let usual = self.fields.get(number as usize - 1).filter(|it| it.number == number);
-        usual.or_else(|| {
+        let direct = self.fields.get(number as usize - 1).filter(|it| it.number == number);
+        direct.or_else(|| {
             self.fields.get(self.fields.binary_search_by_key(&number, |it| it.number).ok()?)
         })
     }

@@ -20,8 +20,12 @@ impl Call<'_> {
         self.authorize(Action::Delete, Some(subject))?;
         let (deleted, live): (Vec<_>, Vec<_>) =
             self.versions(subject, true)?.into_iter().partition(|it| it.1.deleted);
-        let what = format!("Subject '{subject}'");
-        self.check_order(&what, live.is_empty(), [SUBJECT_SOFT_DELETED, SUBJECT_NOT_SOFT_DELETED])?;
+        let description = format!("Subject '{subject}'");
+        self.check_deletion_order(
+            &description,
+            live.is_empty(),
+            [SUBJECT_SOFT_DELETED, SUBJECT_NOT_SOFT_DELETED],
+        )?;
         let versions = if live.is_empty() { deleted } else { live };
         self.delete(subject, &versions)?;
         self.store(subject, Settings::default())?;
@@ -35,24 +39,31 @@ impl Call<'_> {
             text,
             parse_version(text)?.is_some() || self.target.flag("permanent"),
         )?;
-        let what = format!("Version {number} of subject '{subject}'");
-        self.check_order(&what, version.deleted, [VERSION_SOFT_DELETED, VERSION_NOT_SOFT_DELETED])?;
+        let description = format!("Version {number} of subject '{subject}'");
+        self.check_deletion_order(
+            &description,
+            version.deleted,
+            [VERSION_SOFT_DELETED, VERSION_NOT_SOFT_DELETED],
+        )?;
         self.delete(subject, &[(number, version)])?;
         Ok(number.into())
     }
 
     /// A soft deletion must precede a permanent one.
-    fn check_order(
+    fn check_deletion_order(
         &self,
-        what: &str,
+        description: &str,
         is_deleted: bool,
-        [already, not_yet]: [u32; 2],
+        [already_deleted_code, not_deleted_code]: [u32; 2],
     ) -> Result<()> {
         match (is_deleted, self.target.flag("permanent")) {
-            (true, false) => Err(ApiError::new(already, format!("{what} is already soft-deleted"))),
+            (true, false) => Err(ApiError::new(
+                already_deleted_code,
+                format!("{description} is already soft-deleted"),
+            )),
             (false, true) => Err(ApiError::new(
-                not_yet,
-                format!("{what} must be soft-deleted before it is deleted permanently"),
+                not_deleted_code,
+                format!("{description} must be soft-deleted before it is deleted permanently"),
             )),
             _ => Ok(()),
         }
@@ -62,14 +73,14 @@ impl Call<'_> {
         self.writable_mode(subject)?;
         let (state, is_permanent) = (self.state, self.target.flag("permanent"));
         let numbers: BTreeSet<_> = versions.iter().map(|it| it.0).collect();
-        let remains = |scope: &str, id| {
+        let is_still_used = |scope: &str, id| {
             state
                 .uses_of(scope, id, is_permanent)
                 .any(|it| it.0 != subject || !numbers.contains(&it.1))
         };
         if let Some((number, _, id)) = state
             .referrers(subject, is_permanent)
-            .find(|it| numbers.contains(&it.0) && remains(it.1, it.2))
+            .find(|it| numbers.contains(&it.0) && is_still_used(it.1, it.2))
         {
             return Err(ApiError::new(
                 REFERENCED,
@@ -87,14 +98,14 @@ impl Call<'_> {
         let ids: BTreeSet<_> = versions.iter().map(|it| it.1.id).collect();
         self.records.extend(
             ids.into_iter()
-                .filter(|id| is_permanent && !remains(subject, *id))
+                .filter(|id| is_permanent && !is_still_used(subject, *id))
                 .map(|id| Key::Schema(id).within(subject).remove()),
         );
         Ok(())
     }
 
     pub(super) fn config(&mut self, method: &str, subject: Option<&str>) -> Result {
-        let (name, own) = self.own_settings(method, subject)?;
+        let (name, current) = self.own_settings(method, subject)?;
         if method != "GET" {
             self.writable_mode(name)?;
         }
@@ -104,39 +115,40 @@ impl Call<'_> {
             let compatibility =
                 body.take_constant("compatibility", INVALID_COMPATIBILITY)?.or(level);
             let normalize = body.take("normalize", INVALID_COMPATIBILITY)?;
-            let validates = body.take("validateNewSchemas", INVALID_COMPATIBILITY)?;
-            if validates.is_some() {
+            let validate_new_schemas = body.take("validateNewSchemas", INVALID_COMPATIBILITY)?;
+            if validate_new_schemas.is_some() {
                 self.require_level_2("validateNewSchemas")?;
             }
-            body.refuse(|_| true, NOT_PERMITTED)?;
+            body.reject_unsupported(|_| true, NOT_PERMITTED)?;
             self.store(
                 name,
                 Settings {
-                    compatibility: compatibility.or(own.compatibility),
-                    normalize: normalize.or(own.normalize),
-                    validates: validates.or(own.validates),
-                    ..own
+                    compatibility: compatibility.or(current.compatibility),
+                    normalize: normalize.or(current.normalize),
+                    validates: validate_new_schemas.or(current.validates),
+                    ..current
                 },
             )?;
             return Ok(without_nulls(
-                json!({"compatibility": compatibility, "normalize": normalize, "validateNewSchemas": validates}),
+                json!({"compatibility": compatibility, "normalize": normalize, "validateNewSchemas": validate_new_schemas}),
             ));
         }
-        let cleared = Settings { mode: own.mode, ..Settings::default() };
-        let Settings { compatibility, normalize, validates, .. } =
+        let cleared = Settings { mode: current.mode, ..Settings::default() };
+        let Settings { compatibility, normalize, validates: validate_new_schemas, .. } =
             self.get_or_clear(method, name, cleared, (CONFIG_NOT_SET, "compatibility level"))?;
         Ok(without_nulls(json!({
             "compatibilityLevel": compatibility.unwrap_or_default(),
             "normalize": normalize,
-            "validateNewSchemas": validates,
+            "validateNewSchemas": validate_new_schemas,
         })))
     }
 
     pub(super) fn mode(&mut self, method: &str, subject: Option<&str>) -> Result {
-        let (name, own) = self.own_settings(method, subject)?;
+        let (name, current) = self.own_settings(method, subject)?;
         if method == "DELETE" && self.target.flag("recursive") && is_context(name) {
-            let below = self.state.configured().filter(|it| context_of(it) == name && *it != name);
-            for subject in below {
+            let subjects =
+                self.state.configured().filter(|it| context_of(it) == name && *it != name);
+            for subject in subjects {
                 self.store(subject, Settings { mode: None, ..self.state.own_settings(subject) })?;
             }
         }
@@ -144,7 +156,7 @@ impl Call<'_> {
             let settings = self.get_or_clear(
                 method,
                 name,
-                Settings { mode: None, ..own },
+                Settings { mode: None, ..current },
                 (MODE_NOT_SET, "mode"),
             )?;
             return Ok(json!({"mode": settings.mode.unwrap_or_default()}));
@@ -159,7 +171,7 @@ impl Call<'_> {
         let has_versions =
             || self.state.versions.iter().any(|(key, it)| !it.deleted && covers(&key.0));
         if mode == Some(Mode::Import)
-            && own.mode != mode
+            && current.mode != mode
             && !self.target.flag("force")
             && has_versions()
         {
@@ -167,7 +179,7 @@ impl Call<'_> {
                 "Cannot import, because there are schemas already; hint: set force=true",
             ));
         }
-        self.store(name, Settings { mode, ..own })?;
+        self.store(name, Settings { mode, ..current })?;
         // Klamm's extension: new schemas get higher ids, whichever of these are imported.
         let reserved: Option<i32> = body.take("reservedMaxId", INVALID_MODE)?;
         if reserved.is_some() && (!name.is_empty() || mode != Some(Mode::Import)) {
@@ -203,7 +215,7 @@ impl Call<'_> {
         method: &str,
         subject: &str,
         cleared: Settings,
-        (code, what): (u32, &str),
+        (code, setting): (u32, &str),
     ) -> Result<Settings> {
         if !is_context(subject)
             && cleared == self.state.own_settings(subject)
@@ -212,7 +224,7 @@ impl Call<'_> {
             let code = if method == "GET" { code } else { SUBJECT_NOT_FOUND };
             return Err(ApiError::new(
                 code,
-                format!("Subject '{subject}' has no {what} of its own"),
+                format!("Subject '{subject}' has no {setting} of its own"),
             ));
         }
         if method == "DELETE" {

@@ -57,7 +57,7 @@ struct Cached {
 }
 
 impl ValidatorCache {
-    fn keep(&self, validator: &Arc<Validator>) {
+    fn insert(&self, validator: &Arc<Validator>) {
         let mut cached = lock(&self.0);
         cached.bytes += validator.memory_bytes();
         while cached.bytes > CACHE_BYTES_MAX
@@ -118,11 +118,11 @@ impl<'a> Checker<'a> {
             steps += 1;
             subject.strip_suffix('*').map_or(name == subject, |prefix| name.starts_with(prefix))
         };
-        let found = state
+        let matched = state
             .find(subject, id)
             .find(|(id, _)| state.uses_of(subject, *id, false).any(&mut is_allowed));
         budget.add_overhead(steps);
-        let (_, definition) = found.ok_or_else(|| {
+        let (_, definition) = matched.ok_or_else(|| {
             Failure::Unmatched(Error::new(format_args!(
                 "schema id {id} is not registered under subject '{subject}'"
             )))
@@ -161,20 +161,20 @@ impl<'a> Checker<'a> {
         definition: &Definition,
         budget: &mut Budget,
     ) -> Result<Arc<Validator>, Failure> {
-        let known = lock(&definition.validator).upgrade();
+        let existing = lock(&definition.validator).upgrade();
         let Some(cache) = self.cache else {
-            return known
+            return existing
                 .filter(|_| definition.schema_type != Format::Json)
                 .ok_or(Failure::Deferred);
         };
-        if let Some(known) = known {
-            return Ok(known);
+        if let Some(existing) = existing {
+            return Ok(existing);
         }
         budget.add_overhead(COMPILE_STEPS);
         let validator = Arc::new(
             self.state.parse_stored(definition).map_err(Failure::Invalid)?.into_validator(),
         );
-        cache.keep(&validator);
+        cache.insert(&validator);
         *lock(&definition.validator) = Arc::downgrade(&validator);
         budget.add_overhead(validator.memory_bytes());
         Ok(validator)

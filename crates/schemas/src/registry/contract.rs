@@ -44,22 +44,22 @@ impl Contract {
 }
 
 /// What a request states. A part that it omits is inherited, and one that is empty is removed.
-pub(super) struct Stated {
+pub(super) struct RequestedContract {
     metadata: Option<Value>,
     rule_set: Option<Value>,
 }
 
-impl Stated {
+impl RequestedContract {
     pub(super) fn take(body: &mut Body) -> Result<Self> {
         let mut part = |name| -> Result<_> {
             let members: Option<Map<String, Value>> = body.take(name, INVALID_SCHEMA)?;
             Ok(members.map(|it| prune(it.into())))
         };
-        let stated = Self { metadata: part("metadata")?, rule_set: part("ruleSet")? };
-        if stated.over(None).bytes() > SCHEMA_BYTES_MAX {
+        let requested = Self { metadata: part("metadata")?, rule_set: part("ruleSet")? };
+        if requested.merge_with(None).bytes() > SCHEMA_BYTES_MAX {
             return Err(ApiError::new(INVALID_SCHEMA, "The metadata and ruleSet are too large"));
         }
-        Ok(stated)
+        Ok(requested)
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -67,7 +67,7 @@ impl Stated {
     }
 
     /// The contract of a new version that follows `previous`.
-    pub(super) fn over(&self, previous: Option<&Contract>) -> Contract {
+    pub(super) fn merge_with(&self, previous: Option<&Contract>) -> Contract {
         let Contract { metadata, rule_set } = previous.cloned().unwrap_or_default();
         Contract {
             metadata: self.metadata.clone().unwrap_or_else(|| without_version(metadata)),

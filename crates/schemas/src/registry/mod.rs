@@ -96,7 +96,7 @@ struct Call<'a> {
 impl Call<'_> {
     fn route(&mut self, method: &str) -> Result<String> {
         let path: Vec<&str> = self.target.path.iter().map(String::as_str).collect();
-        let text = |described: Value| described["schema"].as_str().unwrap_or_default().to_owned();
+        let text = |response: Value| response["schema"].as_str().unwrap_or_default().to_owned();
         let value = match (method, &path[..]) {
             ("GET" | "POST", []) => json!({}),
             ("GET", ["v1", "metadata", "id"]) => {
@@ -118,8 +118,8 @@ impl Call<'_> {
             ("GET", ["schemas", "types"]) => json!(["JSON", "PROTOBUF", "AVRO"]),
             ("GET", ["schemas", "ids" | "guids", id]) => self.get_schema(id)?,
             ("GET", ["schemas", "ids", id, "schema"]) => return self.get_schema(id).map(text),
-            ("GET", ["schemas", "ids", id, what @ ("subjects" | "versions")]) => {
-                self.list_uses(id, *what == "versions")?
+            ("GET", ["schemas", "ids", id, resource @ ("subjects" | "versions")]) => {
+                self.list_uses(id, *resource == "versions")?
             }
             ("GET", ["schemas", "guids", guid, "ids"]) => self.list_ids(guid)?,
             ("GET", ["subjects", subject, "metadata"]) => self.find_by_metadata(subject)?,
@@ -143,7 +143,7 @@ impl Call<'_> {
             ("POST", ["compatibility", "subjects", subject, "versions", version @ ..])
                 if version.len() < 2 =>
             {
-                self.test(subject, version.first().copied())?
+                self.test_compatibility(subject, version.first().copied())?
             }
             ("GET" | "PUT" | "DELETE", ["config", subject @ ..]) if subject.len() < 2 => {
                 self.config(method, subject.first().copied())?
@@ -188,12 +188,12 @@ impl Call<'_> {
         ))
     }
 
-    fn require_level_2(&self, what: &str) -> Result<()> {
+    fn require_level_2(&self, feature: &str) -> Result<()> {
         if self.context.feature_level >= 2 {
             return Ok(());
         }
         Err(ApiError::not_permitted(format!(
-            "{what} requires klamm.schema.version 2; hint: run `klamm cluster finalize`"
+            "{feature} requires klamm.schema.version 2; hint: run `klamm cluster finalize`"
         )))
     }
 

@@ -42,8 +42,8 @@ impl<'a> Call<'a> {
                     "The response is larger than 16 MiB; hint: use offset and limit",
                 ));
             }
-            let described = summarize(version.id, self.state.definition(subject, version.id)?);
-            out += &format!("{},", with_version(described, subject, (number, version)));
+            let description = summarize(version.id, self.state.definition(subject, version.id)?);
+            out += &format!("{},", with_version(description, subject, (number, version)));
         }
         Ok(format!("[{}]", out.trim_end_matches(',')))
     }
@@ -52,30 +52,31 @@ impl<'a> Call<'a> {
         let (context, with_deleted) = (&self.target.context, self.with_deleted());
         let unrestricted = if context.is_empty() { ALL_CONTEXTS } else { "" };
         let prefix = self.target.all("subjectPrefix").last().unwrap_or(unrestricted);
-        let (anywhere, qualified) = (prefix.strip_prefix(ALL_CONTEXTS), qualify(context, prefix));
-        let is_wanted = move |subject: &str| match anywhere {
+        let (any_context_prefix, qualified) =
+            (prefix.strip_prefix(ALL_CONTEXTS), qualify(context, prefix));
+        let matches_prefix = move |subject: &str| match any_context_prefix {
             Some(prefix) => split_subject(subject).1.starts_with(prefix),
             None => {
                 subject.starts_with(&qualified) && context_of(subject) == context_of(&qualified)
             }
         };
-        let all = self
+        let entries = self
             .state
             .versions
             .iter()
             .map(|((subject, number), version)| (&**subject, *number, *version));
-        all.filter(move |(subject, _, it)| {
-            is_wanted(subject) && (with_deleted || !it.deleted) && self.may_read(subject)
+        entries.filter(move |(subject, _, it)| {
+            matches_prefix(subject) && (with_deleted || !it.deleted) && self.may_read(subject)
         })
     }
 
     pub(super) fn list_versions(&mut self, subject: &str) -> Result {
         self.authorize(Action::Read, Some(subject))?;
-        let all = self.versions(subject, self.with_deleted())?.into_iter();
+        let entries = self.versions(subject, self.with_deleted())?.into_iter();
         let negates = self.target.flag("deletedAsNegative");
         Ok(self
             .target
-            .page(all.filter(|(_, it)| it.deleted || !self.target.flag("deletedOnly")))
+            .page(entries.filter(|(_, it)| it.deleted || !self.target.flag("deletedOnly")))
             .map(|(number, it)| if it.deleted && negates { -number } else { number })
             .collect())
     }
@@ -90,23 +91,23 @@ impl<'a> Call<'a> {
         self.authorize(Action::Read, Some(subject))?;
         let has_properties = |definition: &Definition| {
             let properties = &definition.contract.metadata["properties"];
-            let mut wanted = self.target.all("key").zip(self.target.all("value"));
-            properties.is_object() && wanted.all(|(key, value)| properties[key] == value)
+            let mut filters = self.target.all("key").zip(self.target.all("value"));
+            properties.is_object() && filters.all(|(key, value)| properties[key] == value)
         };
-        let mut all = self.versions(subject, self.with_deleted())?.into_iter();
-        let found =
-            all.rfind(|(_, it)| self.state.definition(subject, it.id).is_ok_and(has_properties));
-        let found = found.ok_or_else(|| ApiError::new(SCHEMA_NOT_FOUND, "Schema not found"))?;
-        self.describe_version(subject, found)
+        let mut entries = self.versions(subject, self.with_deleted())?.into_iter();
+        let matched = entries
+            .rfind(|(_, it)| self.state.definition(subject, it.id).is_ok_and(has_properties));
+        let matched = matched.ok_or_else(|| ApiError::new(SCHEMA_NOT_FOUND, "Schema not found"))?;
+        self.describe_version(subject, matched)
     }
 
     pub(super) fn list_ids(&mut self, guid: &str) -> Result {
-        let mut all = self.readable_ids(guid)?;
-        all.dedup_by_key(|it| it.0);
-        let all = all
+        let mut entries = self.readable_ids(guid)?;
+        entries.dedup_by_key(|it| it.0);
+        let entries = entries
             .into_iter()
             .map(|(context, id)| json!({"context": context_name(context), "id": id}));
-        Ok(self.target.page(all).collect())
+        Ok(self.target.page(entries).collect())
     }
 
     pub(super) fn list_referrers(&mut self, subject: &str, version: &str) -> Result {
@@ -123,7 +124,7 @@ impl<'a> Call<'a> {
 
     pub(super) fn get_schema(&mut self, id: &str) -> Result {
         let (context, id) = self.readable_ids(id)?[0];
-        let mut described = self.describe(id, self.state.definition(context, id)?)?;
+        let mut description = self.describe(id, self.state.definition(context, id)?)?;
         let uses = self.state.uses_of(context, id, true).filter(|it| self.may_read(it.0));
         let uses = uses.map(|(subject, number)| {
             (subject, number, self.state.versions[&(subject.into(), number)])
@@ -131,12 +132,12 @@ impl<'a> Call<'a> {
         let hint = split_subject(self.target.get("subject")).1;
         let closest = uses.min_by_key(|it| (split_subject(it.0).1 != hint, it.2.deleted));
         if let Some((subject, number, version)) = closest {
-            described = with_version(described, subject, (number, version));
+            description = with_version(description, subject, (number, version));
         }
         if self.target.flag("fetchMaxId") {
-            described["maxId"] = self.state.last_id.id.into();
+            description["maxId"] = self.state.last_id.id.into();
         }
-        Ok(described)
+        Ok(description)
     }
 
     pub(super) fn list_uses(&mut self, id: &str, with_versions: bool) -> Result {
@@ -162,23 +163,23 @@ impl<'a> Call<'a> {
     /// subject that has it.
     fn readable_ids(&mut self, text: &str) -> Result<Vec<(&'a str, i32)>> {
         let state = self.state;
-        let (wanted, only_context) = match text.parse() {
+        let (schema_id, only_context) = match text.parse() {
             Ok(id) => (Some(SchemaId::Number(id)), Some(self.context_of_id(id))),
             Err(_) => (Guid::try_from(text.to_owned()).ok().map(SchemaId::Guid), None),
         };
-        let mut found = Vec::new();
+        let mut matched = Vec::new();
         for context in
             state.contexts().filter(|it| only_context.as_ref().is_none_or(|only| only == it))
         {
-            for (id, _) in wanted.into_iter().flat_map(|it| state.find(context, it)) {
+            for (id, _) in schema_id.into_iter().flat_map(|it| state.find(context, it)) {
                 let mut uses = state.uses_of(context, id, true);
                 if uses.any(|(subject, _)| self.authorize(Action::Read, Some(subject)).is_ok()) {
-                    found.push((context, id));
+                    matched.push((context, id));
                 }
             }
         }
-        if !found.is_empty() {
-            return Ok(found);
+        if !matched.is_empty() {
+            return Ok(matched);
         }
         Err(match self.denied {
             Some(_) => {
@@ -209,8 +210,8 @@ impl<'a> Call<'a> {
         subject: &str,
         with_deleted: bool,
     ) -> Result<Vec<(i32, Version)>> {
-        let all = Some(self.state.versions_of(subject, with_deleted).collect::<Vec<_>>());
-        all.filter(|it| !it.is_empty()).ok_or_else(|| {
+        let entries = Some(self.state.versions_of(subject, with_deleted).collect::<Vec<_>>());
+        entries.filter(|it| !it.is_empty()).ok_or_else(|| {
             ApiError::new(SUBJECT_NOT_FOUND, format!("Subject '{subject}' not found."))
         })
     }
@@ -221,12 +222,13 @@ impl<'a> Call<'a> {
         text: &str,
         with_deleted: bool,
     ) -> Result<(i32, Version)> {
-        let wanted = parse_version(text)?;
-        let found = self
+        let requested = parse_version(text)?;
+        let matched = self
             .versions(subject, with_deleted)?
             .into_iter()
-            .rfind(|(number, _)| wanted.is_none_or(|it| it == *number));
-        found.ok_or_else(|| ApiError::new(VERSION_NOT_FOUND, format!("Version {text} not found.")))
+            .rfind(|(number, _)| requested.is_none_or(|it| it == *number));
+        matched
+            .ok_or_else(|| ApiError::new(VERSION_NOT_FOUND, format!("Version {text} not found.")))
     }
 
     pub(super) fn describe_version(&self, subject: &str, version: (i32, Version)) -> Result {
@@ -235,10 +237,10 @@ impl<'a> Call<'a> {
     }
 
     pub(super) fn describe(&self, id: i32, definition: &Definition) -> Result {
-        let mut described = summarize(id, definition);
+        let mut description = summarize(id, definition);
         match (definition.schema_type, self.target.get("format")) {
             (Format::Protobuf, "serialized") => {
-                described["schema"] = self.state.parse_stored(definition)?.serialized()?.into();
+                description["schema"] = self.state.parse_stored(definition)?.serialized()?.into();
             }
             (Format::Avro, "resolved") if !definition.references.is_empty() => {
                 for reference in self.state.all_references(definition) {
@@ -247,11 +249,11 @@ impl<'a> Call<'a> {
                         return Err(ApiError::new(FORBIDDEN, message));
                     }
                 }
-                described["schema"] = self.state.inline(definition)?.into();
+                description["schema"] = self.state.inline(definition)?.into();
             }
             _ => {}
         }
-        Ok(described)
+        Ok(description)
     }
 }
 
@@ -269,26 +271,26 @@ pub(super) fn parse_version(text: &str) -> Result<Option<i32>> {
 
 fn summarize(id: i32, definition: &Definition) -> Value {
     let Definition { schema_type, schema, references, guid, contract, .. } = definition;
-    let mut described =
+    let mut description =
         json!({"id": id, "guid": guid, "schemaType": schema_type, "schema": schema});
     if !references.is_empty() {
-        described["references"] = json!(references);
+        description["references"] = json!(references);
     }
     for (name, part) in [("metadata", &contract.metadata), ("ruleSet", &contract.rule_set)] {
         if !part.is_null() {
-            described[name] = part.clone();
+            description[name] = part.clone();
         }
     }
-    described
+    description
 }
 
 pub(super) fn with_version(
-    mut described: Value,
+    mut description: Value,
     subject: &str,
     (number, version): (i32, Version),
 ) -> Value {
-    described["subject"] = subject.into();
-    described["version"] = number.into();
-    described["deleted"] = version.deleted.into();
-    described
+    description["subject"] = subject.into();
+    description["version"] = number.into();
+    description["deleted"] = version.deleted.into();
+    description
 }

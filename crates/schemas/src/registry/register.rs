@@ -6,7 +6,7 @@ use std::sync::{Mutex, OnceLock};
 use serde_json::json;
 use sha2::{Digest, Sha256};
 
-use super::contract::Stated;
+use super::contract::RequestedContract;
 use super::error::{
     INCOMPATIBLE, INVALID_SCHEMA, INVALID_VERSION, SCHEMA_NOT_FOUND, VERSION_NOT_FOUND,
 };
@@ -32,7 +32,7 @@ const BORROWED_REFERENCES_MAX: usize = 4;
 struct Candidate {
     definition: Definition,
     parsed: Schema,
-    stated: Stated,
+    stated: RequestedContract,
     normalizes: bool,
     /// Whether it was sent as a serialized Protobuf descriptor.
     is_descriptor: bool,
@@ -44,7 +44,7 @@ struct Candidate {
 
 impl Candidate {
     /// Whether the two may share an id.
-    fn is(&self, state: &State, stored: &Definition) -> bool {
+    fn is_same_schema(&self, state: &State, stored: &Definition) -> bool {
         self.has_schema_of(state, stored) && self.definition.contract == stored.contract
     }
 
@@ -73,16 +73,18 @@ impl Candidate {
             let parsed = state.parse_stored(stored).ok()?;
             Some(resolved_hashes(&parsed)?[usize::from(!parsed.has_two_numberings())])
         });
-        let own = self.resolved_hashes.get_or_init(|| resolved_hashes(&self.parsed));
-        own.zip(*resolved).is_some_and(|(own, resolved)| own.contains(&resolved))
+        let candidate_hashes = self.resolved_hashes.get_or_init(|| resolved_hashes(&self.parsed));
+        candidate_hashes
+            .zip(*resolved)
+            .is_some_and(|(candidate_hashes, resolved)| candidate_hashes.contains(&resolved))
             && self.is_numbered_like(state, stored)
     }
 
     /// A registration that changes a reference is meant to be a new version, and one that omits a reference is not.
     fn is_equivalent(&self, state: &State, stored: &Definition, is_lookup: bool) -> bool {
-        let is_kept = |it: &Reference| stored.references.contains(it);
+        let is_retained = |it: &Reference| stored.references.contains(it);
         self.is_inlined_form_of(state, stored)
-            || ((is_lookup || self.definition.references.iter().all(is_kept))
+            || ((is_lookup || self.definition.references.iter().all(is_retained))
                 && self.resolves_like(state, stored))
     }
 
@@ -108,8 +110,8 @@ impl Call<'_> {
         self.authorize(Action::Read, Some(subject))?;
         self.versions(subject, self.with_deleted())?;
         let candidate = self.candidate(subject)?;
-        if let Some(found) = self.registered(subject, &candidate, true).next() {
-            return self.describe_version(subject, found);
+        if let Some(existing) = self.registered(subject, &candidate, true).next() {
+            return self.describe_version(subject, existing);
         }
         let mut message = "Schema not found".to_owned();
         for (number, version) in self.state.versions_of(subject, self.with_deleted()).rev() {
@@ -130,10 +132,10 @@ impl Call<'_> {
         Err(ApiError::new(SCHEMA_NOT_FOUND, message))
     }
 
-    pub(super) fn test(&mut self, subject: &str, version: Option<&str>) -> Result {
+    pub(super) fn test_compatibility(&mut self, subject: &str, version: Option<&str>) -> Result {
         self.authorize(Action::Read, Some(subject))?;
         let candidate = self.candidate(subject)?;
-        let against = match version {
+        let baseline = match version {
             Some(text) if parse_version(text)?.is_some() => {
                 let missing =
                     |_| ApiError::new(VERSION_NOT_FOUND, format!("Version {text} not found."));
@@ -143,7 +145,7 @@ impl Call<'_> {
             None => self.state.versions_of(subject, false).collect(),
         };
         self.check_new(subject, &candidate.parsed)?;
-        let problem = self.incompatibility(subject, &candidate.parsed, &against)?;
+        let problem = self.incompatibility(subject, &candidate.parsed, &baseline)?;
         let mut result = json!({"is_compatible": problem.is_none()});
         if self.target.flag("verbose") {
             result["messages"] = problem.into_iter().collect();
@@ -156,10 +158,10 @@ impl Call<'_> {
         let candidate = self.candidate(subject)?;
         let is_requested = |(number, it): &(i32, Version)| {
             candidate.id.is_none_or(|id| id == it.id)
-                && candidate.version.is_none_or(|wanted| wanted == *number)
+                && candidate.version.is_none_or(|requested| requested == *number)
         };
-        if let Some(found) = self.registered(subject, &candidate, false).find(is_requested) {
-            return self.describe_version(subject, found);
+        if let Some(existing) = self.registered(subject, &candidate, false).find(is_requested) {
+            return self.describe_version(subject, existing);
         }
         let is_import = self.writable_mode(subject)? == Mode::Import;
         self.check_capacity(subject)?;
@@ -167,9 +169,12 @@ impl Call<'_> {
         if !candidate.definition.contract.is_empty() {
             self.require_level_2("A schema with metadata or a ruleSet")?;
         }
-        let all: Vec<_> = self.state.versions_of(subject, true).collect();
-        let next =
-            all.last().map_or(0, |it| it.0).checked_add(1).filter(|_| all.len() < VERSIONS_MAX);
+        let versions: Vec<_> = self.state.versions_of(subject, true).collect();
+        let next = versions
+            .last()
+            .map_or(0, |it| it.0)
+            .checked_add(1)
+            .filter(|_| versions.len() < VERSIONS_MAX);
         let next = next.ok_or_else(|| {
             ApiError::not_permitted(format!("A subject can have at most {VERSIONS_MAX} versions"))
         })?;
@@ -230,11 +235,11 @@ impl Call<'_> {
             );
             return Err(ApiError::new(INCOMPATIBLE, message));
         }
-        let known = self
+        let existing = self
             .state
             .find(subject, SchemaId::Guid(candidate.definition.canonical_hash))
-            .find(|(_, it)| candidate.is(self.state, it));
-        known
+            .find(|(_, it)| candidate.is_same_schema(self.state, it));
+        existing
             .map(|it| it.0)
             .or(self.last_id().checked_add(1))
             .ok_or_else(|| ApiError::not_permitted("No schema ids are left"))
@@ -257,19 +262,19 @@ impl Call<'_> {
     ) -> Result<i32> {
         // All subjects of a context share the ids.
         self.authorize(Action::Configure, None)?;
-        for taken in [SchemaId::Number(id), SchemaId::Guid(candidate.definition.guid)] {
+        for schema_id in [SchemaId::Number(id), SchemaId::Guid(candidate.definition.guid)] {
             // A search by GUID also finds the same schema with other metadata, which has a GUID of its own.
             let is_variant = |it: &Definition| {
-                matches!(taken, SchemaId::Guid(guid) if guid != it.guid)
+                matches!(schema_id, SchemaId::Guid(guid) if guid != it.guid)
                     && candidate.has_schema_of(self.state, it)
             };
             if self
                 .state
-                .find(subject, taken)
-                .any(|(_, it)| !candidate.is(self.state, it) && !is_variant(it))
+                .find(subject, schema_id)
+                .any(|(_, it)| !candidate.is_same_schema(self.state, it) && !is_variant(it))
             {
                 return Err(ApiError::not_permitted(format!(
-                    "The id {taken} belongs to another schema"
+                    "The id {schema_id} belongs to another schema"
                 )));
             }
         }
@@ -295,8 +300,8 @@ impl Call<'_> {
         is_lookup: bool,
     ) -> impl Iterator<Item = (i32, Version)> {
         [true, false].into_iter().flat_map(move |is_exact| {
-            let all = self.state.versions_of(subject, is_lookup && self.with_deleted());
-            all.rev().filter(move |(_, it)| {
+            let versions = self.state.versions_of(subject, is_lookup && self.with_deleted());
+            versions.rev().filter(move |(_, it)| {
                 self.state.definition(subject, it.id).is_ok_and(|it| {
                     let matches = match is_exact {
                         true => candidate.has_schema_of(self.state, it),
@@ -350,11 +355,11 @@ impl Call<'_> {
 
     fn candidate(&mut self, subject: &str) -> Result<Candidate> {
         let mut body = Body::parse(self.body)?;
-        body.refuse(
+        body.reject_unsupported(
             |name| matches!(name, "schemaTagsToAdd" | "schemaTagsToRemove"),
             INVALID_SCHEMA,
         )?;
-        let stated = Stated::take(&mut body)?;
+        let stated = RequestedContract::take(&mut body)?;
         let mut format: Format =
             body.take_constant("schemaType", INVALID_SCHEMA)?.unwrap_or_default();
         let mut text: String = body.take("schema", INVALID_SCHEMA)?.unwrap_or_default();
@@ -369,7 +374,7 @@ impl Call<'_> {
             (format, text) = (latest.schema_type, latest.schema.clone());
             references.clone_from(&latest.references);
         }
-        let contract = stated.over(latest.map(|it| &it.contract));
+        let contract = stated.merge_with(latest.map(|it| &it.contract));
         let normalizes = self.target.flag("normalize")
             || (id.is_none() && self.state.settings(subject).normalize == Some(true));
         let mut parsed = match self.state.parse(format, &text, &references) {
@@ -388,7 +393,7 @@ impl Call<'_> {
         let canonical_hash = hash(format, &parsed.canonical, &references);
         let has_two_numberings = parsed.has_two_numberings();
         // Schemas with one canonical hash can differ in these, and then need different GUIDs.
-        let own_guid = match has_two_numberings || !contract.is_empty() {
+        let computed_guid = match has_two_numberings || !contract.is_empty() {
             true => {
                 let identity = json!([parsed.canonical, parsed.shifted_messages(), contract]);
                 hash(format, &identity.to_string(), &references)
@@ -399,7 +404,7 @@ impl Call<'_> {
             schema_type: format,
             schema: parsed.text.clone(),
             references,
-            guid: guid.unwrap_or(own_guid),
+            guid: guid.unwrap_or(computed_guid),
             canonical_hash,
             normalized_hash: hash(format, &parsed.normalized, &sorted),
             contract,
@@ -431,10 +436,10 @@ impl Call<'_> {
             let is_readable = references.iter().all(|it| self.may_read(it.target()));
             let parsed =
                 is_readable.then(|| self.state.parse(Format::Protobuf, text, references))?.ok()?;
-            let wanted = hash(Format::Protobuf, &parsed.canonical, references);
+            let canonical_hash = hash(Format::Protobuf, &parsed.canonical, references);
             stored
                 .iter()
-                .any(|it| it.canonical_hash == wanted)
+                .any(|it| it.canonical_hash == canonical_hash)
                 .then(|| (parsed, references.clone()))
         })
     }

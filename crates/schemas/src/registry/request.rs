@@ -138,7 +138,11 @@ impl Body {
     }
 
     /// Refuses members that ask for a feature that the registry lacks.
-    pub(super) fn refuse(&self, is_unsupported: impl Fn(&str) -> bool, code: u32) -> Result<()> {
+    pub(super) fn reject_unsupported(
+        &self,
+        is_unsupported: impl Fn(&str) -> bool,
+        code: u32,
+    ) -> Result<()> {
         match self.0.iter().find(|(name, value)| is_unsupported(name) && !is_empty(value)) {
             Some((name, _)) => {
                 Err(ApiError::new(code, format!("{} is not supported", Error::new(name))))

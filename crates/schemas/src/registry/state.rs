@@ -266,8 +266,9 @@ impl State {
         with_deleted: bool,
     ) -> impl DoubleEndedIterator<Item = (i32, Version)> + use<'_> {
         let subject = Arc::<str>::from(subject);
-        let all = self.versions.range((subject.clone(), 0)..=(subject, i32::MAX));
-        all.map(|((_, number), version)| (*number, *version))
+        let entries = self.versions.range((subject.clone(), 0)..=(subject, i32::MAX));
+        entries
+            .map(|((_, number), version)| (*number, *version))
             .filter(move |(_, it)| with_deleted || !it.deleted)
     }
 
@@ -279,8 +280,9 @@ impl State {
         with_deleted: bool,
     ) -> impl Iterator<Item = (&str, i32)> + use<'_> {
         let ids = self.ids.get(context_of(scope)).into_iter();
-        let all = ids.flat_map(move |it| it.uses.range((id, Arc::<str>::default(), 0)..));
-        all.take_while(move |(key, _)| key.0 == id)
+        let entries = ids.flat_map(move |it| it.uses.range((id, Arc::<str>::default(), 0)..));
+        entries
+            .take_while(move |(key, _)| key.0 == id)
             .filter(move |(_, deleted)| with_deleted || !**deleted)
             .map(|((_, subject, number), _)| (&**subject, *number))
     }
@@ -298,13 +300,13 @@ impl State {
                 (None, ids.map(|it| it.hashes.range((guid, 0)..=(guid, i32::MAX))))
             }
         };
-        let all = hashed.into_iter().flatten().map(|(_, id)| *id).chain(number);
-        all.filter_map(move |id| Some((id, &**ids?.schemas.get(&id)?)))
+        let entries = hashed.into_iter().flatten().map(|(_, id)| *id).chain(number);
+        entries.filter_map(move |id| Some((id, &**ids?.schemas.get(&id)?)))
     }
 
     pub(super) fn definition(&self, scope: &str, id: i32) -> Result<&Definition> {
-        let found = self.ids.get(context_of(scope)).and_then(|it| it.schemas.get(&id));
-        let Some(definition) = found else { bail!("schema {id} is missing") };
+        let entry = self.ids.get(context_of(scope)).and_then(|it| it.schemas.get(&id));
+        let Some(definition) = entry else { bail!("schema {id} is missing") };
         Ok(definition)
     }
 
@@ -315,9 +317,10 @@ impl State {
         with_deleted: bool,
     ) -> impl Iterator<Item = (i32, &str, i32)> {
         self.ids.iter().flat_map(move |(context, ids)| {
-            let all = ids.schemas.iter();
-            let all = all.flat_map(|(id, it)| it.references.iter().map(move |it| (it, *id)));
-            let matching = all.filter(move |(it, id)| {
+            let entries = ids.schemas.iter();
+            let entries =
+                entries.flat_map(|(id, it)| it.references.iter().map(move |it| (it, *id)));
+            let matching = entries.filter(move |(it, id)| {
                 it.target() == subject && self.uses_of(context, *id, with_deleted).next().is_some()
             });
             matching.map(move |(it, id)| (it.version, context.as_str(), id))
@@ -326,10 +329,10 @@ impl State {
 
     fn referenced(&self, reference: &Reference) -> Result<&Definition> {
         let (subject, version) = (reference.target(), reference.version);
-        let Some(found) = self.versions.get(&(subject.into(), version)) else {
+        let Some(entry) = self.versions.get(&(subject.into(), version)) else {
             bail!("the referenced version {version} of subject '{subject}' does not exist");
         };
-        self.definition(subject, found.id)
+        self.definition(subject, entry.id)
     }
 
     pub(super) fn own_settings(&self, subject: &str) -> Settings {
@@ -374,15 +377,16 @@ impl State {
         &'a self,
         definition: &'a Definition,
     ) -> BTreeSet<&'a Reference> {
-        let (mut all, mut pending) = (BTreeSet::new(), Vec::from_iter(&definition.references));
+        let (mut references, mut pending) =
+            (BTreeSet::new(), Vec::from_iter(&definition.references));
         while let Some(reference) = pending.pop() {
-            if all.insert(reference)
+            if references.insert(reference)
                 && let Ok(referenced) = self.referenced(reference)
             {
                 pending.extend(&referenced.references);
             }
         }
-        all
+        references
     }
 
     /// If a name occurs twice, the first reference wins.

@@ -7,7 +7,7 @@ use crate::{parse, proto, record};
 fn check(format: Format, table: &str, expand: fn(&str) -> String) {
     let rows: Vec<_> = table.lines().filter(|line| !line.starts_with('#')).collect();
     assert!(rows.len() >= 60);
-    let mut wrong = Vec::new();
+    let mut failures = Vec::new();
     for row in rows {
         let columns: Vec<_> = row.split(" | ").collect();
         let [old, new] = [1, 2].map(|index| parse(format, &expand(columns[index])));
@@ -16,10 +16,10 @@ fn check(format: Format, table: &str, expand: fn(&str) -> String) {
             != [["none", "forward"], ["backward", "full"]][usize::from(backward.is_ok())]
                 [usize::from(forward.is_ok())]
         {
-            wrong.push(format!("{row}: {backward:?}, {forward:?}"));
+            failures.push(format!("{row}: {backward:?}, {forward:?}"));
         }
     }
-    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
 }
 
 #[test]
@@ -42,9 +42,10 @@ fn an_imported_protobuf_message_may_move() {
         Schema::parse(Format::Protobuf, &text, &[("c.proto", &file)]).expect("it is valid")
     };
     let old = imported("a", "int32 n = 1;");
-    let own = parse(Format::Protobuf, &proto("message M { C c = 1; } message C { int64 n = 1; }"));
-    assert_eq!(own.can_read(&old), Ok(()));
-    assert!(old.can_read(&own).is_err());
+    let inlined =
+        parse(Format::Protobuf, &proto("message M { C c = 1; } message C { int64 n = 1; }"));
+    assert_eq!(inlined.can_read(&old), Ok(()));
+    assert!(old.can_read(&inlined).is_err());
     assert_eq!(imported("b", "int32 n = 1;").can_read(&old), Ok(()));
     assert!(imported("b", "string n = 1;").can_read(&old).is_err());
 }

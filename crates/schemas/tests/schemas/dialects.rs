@@ -5,7 +5,7 @@ use schemas::Schema;
 use serde_json::json;
 
 use crate::registry::{REGISTER, Registry};
-use crate::{assert_contains, parse, proto, record, verdict};
+use crate::{assert_contains, parse, proto, record, validate};
 
 #[test]
 fn protobuf_gets_the_imports_that_generators_omit() {
@@ -17,21 +17,21 @@ fn protobuf_gets_the_imports_that_generators_omit() {
         r#"import "confluent/type/variant.proto"; message M { confluent.type.Variant a = 1; }"#
             .to_owned(),
     ] {
-        let (mut it, body) =
+        let (mut registry, body) =
             (Registry::default(), json!({"schemaType": "PROTOBUF", "schema": proto(&text)}));
-        let stored = it.ask(REGISTER, &body);
+        let stored = registry.send(REGISTER, &body);
         assert_contains(stored["schema"].as_str().expect("it is registered"), "import \"");
-        it.expect("POST /subjects/s", &body, 1);
-        let descriptor = it.ask("GET /schemas/ids/1?format=serialized", &json!({}));
+        registry.expect("POST /subjects/s", &body, 1);
+        let descriptor = registry.send("GET /schemas/ids/1?format=serialized", &json!({}));
         let descriptor = json!({"schemaType": "PROTOBUF", "schema": descriptor["schema"]});
-        it.expect("POST /subjects/s", &descriptor, 1);
+        registry.expect("POST /subjects/s", &descriptor, 1);
     }
-    let wrong = proto("google.protobuf.Timestamp a = 1; Missing b = 2;");
-    assert_contains(&Schema::parse(Protobuf, &wrong, &[]).err().unwrap().to_string(), "Missing");
+    let invalid = proto("google.protobuf.Timestamp a = 1; Missing b = 2;");
+    assert_contains(&Schema::parse(Protobuf, &invalid, &[]).err().unwrap().to_string(), "Missing");
 }
 
 #[test]
-fn a_long_service_is_not_taken_for_deep_nesting() {
+fn long_service_does_not_count_as_deep_nesting() {
     let methods: String =
         (0..40).map(|n| format!("rpc M{n}(.a.b.M) returns (.a.b.M) {{}}")).collect();
     parse(Protobuf, &proto(&format!("package a.b; message M {{}} service S {{ {methods} }}")));
@@ -44,7 +44,7 @@ fn avro_may_have_comments_and_use_a_type_before_its_definition() {
     let loose = record(&format!(
         "// \"ü\n{{\"name\":\"a\",\"type\":\"F\"}}, /* [ */ {{\"name\":\"b\",\"type\":{fixed}}}"
     ));
-    assert_eq!(Registry::default().ask(REGISTER, &json!({"schema": loose}))["schema"], java);
+    assert_eq!(Registry::default().send(REGISTER, &json!({"schema": loose}))["schema"], java);
     for (text, reason) in [
         (format!(r#"["F",{fixed},{fixed}]"#), "defined twice"),
         (r#"["G"]"#.to_owned(), "unknown type"),
@@ -62,27 +62,27 @@ fn avro_may_have_comments_and_use_a_type_before_its_definition() {
 
 #[test]
 fn a_generated_avro_class_finds_the_version_with_references() {
-    let mut it = Registry::default();
+    let mut registry = Registry::default();
     let customer = json!({"type": "record", "name": "Customer", "namespace": "crm", "fields": []});
     let order = |first| {
         let fields = json!([{"name": "a", "type": first}, {"name": "b", "type": "crm.Customer"}]);
         json!({"type": "record", "name": "shop.Order", "fields": fields}).to_string()
     };
-    it.expect("POST /subjects/c/versions", &json!({"schema": customer.to_string()}), 1);
+    registry.expect("POST /subjects/c/versions", &json!({"schema": customer.to_string()}), 1);
     let references = json!([{"name": "crm.Customer", "subject": "c", "version": 1}]);
-    it.expect(
+    registry.expect(
         REGISTER,
         &json!({"schema": order(json!("crm.Customer")), "references": references}),
         2,
     );
     let inlined = json!({"schema": order(customer.clone())});
-    it.expect("POST /subjects/s", &inlined, 2);
-    it.expect(REGISTER, &inlined, 2);
-    let resolved = it.ask("GET /schemas/ids/2?format=resolved", &json!({}));
-    assert_eq!(resolved["schema"], Registry::default().ask(REGISTER, &inlined)["schema"]);
+    registry.expect("POST /subjects/s", &inlined, 2);
+    registry.expect(REGISTER, &inlined, 2);
+    let resolved = registry.send("GET /schemas/ids/2?format=resolved", &json!({}));
+    assert_eq!(resolved["schema"], Registry::default().send(REGISTER, &inlined)["schema"]);
     let mut other = customer;
     other["fields"] = json!([{"name": "n", "type": "int"}]);
-    it.expect("POST /subjects/s", &json!({"schema": order(other)}), 40403);
+    registry.expect("POST /subjects/s", &json!({"schema": order(other)}), 40403);
 }
 
 #[test]
@@ -105,7 +105,7 @@ fn json_schemas_in_a_looser_dialect_keep_their_meaning() {
         (json!({"properties": {"examples": false}}), json!({}), json!({"examples": 1})),
     ] {
         let check = |document: serde_json::Value| {
-            verdict(Json, &schema.to_string(), document.to_string().as_bytes())
+            validate(Json, &schema.to_string(), document.to_string().as_bytes())
         };
         assert_eq!(check(valid), "valid", "{schema}");
         assert_ne!(check(invalid), "valid", "{schema}");

@@ -5,14 +5,14 @@ use std::process::Command;
 use schemas::Format::{self, Avro, Json, Protobuf};
 use schemas::Schema;
 
-use crate::{assert_contains, parse, proto, record, verdict};
+use crate::{assert_contains, parse, proto, record, validate};
 
 #[test]
 fn hostile_input_is_refused_within_256_mib_and_a_minute() {
     if std::env::var_os("UNDER_LIMITS").is_some() {
-        schemas();
-        payloads();
-        return accepted();
+        check_hostile_schemas();
+        check_hostile_payloads();
+        return check_expensive_input();
     }
     let status = Command::new("sh")
         .args(["-c", r#"ulimit -d 262144 && ulimit -t 60 && exec "$0" -q hostile_input"#])
@@ -22,8 +22,8 @@ fn hostile_input_is_refused_within_256_mib_and_a_minute() {
     assert!(status.unwrap().success());
 }
 
-fn list(count: usize, separator: &str, each: impl Fn(usize) -> String) -> String {
-    (1..=count).map(each).collect::<Vec<_>>().join(separator)
+fn list(count: usize, separator: &str, item: impl Fn(usize) -> String) -> String {
+    (1..=count).map(item).collect::<Vec<_>>().join(separator)
 }
 
 fn nest(count: usize, open: &str, inner: &str, close: &str) -> String {
@@ -43,52 +43,56 @@ fn chain(count: usize, link: &str, last: &str) -> String {
 }
 
 #[track_caller]
-fn refused(format: Format, text: &str, reason: &str) {
+fn assert_rejected(format: Format, text: &str, reason: &str) {
     assert_contains(
         &Schema::parse(format, text, &[]).err().expect("it is refused").to_string(),
         reason,
     );
 }
 
-fn schemas() {
+fn check_hostile_schemas() {
     for format in [Avro, Protobuf, Json] {
-        refused(format, &"x".repeat(10 << 20), "larger than");
-        refused(format, &"[".repeat(100_000), "nested more");
+        assert_rejected(format, &"x".repeat(10 << 20), "larger than");
+        assert_rejected(format, &"[".repeat(100_000), "nested more");
     }
-    refused(
+    assert_rejected(
         Avro,
         &record(&list(10_001, ",", |n| format!(r#"{{"name":"f{n}","type":"int"}}"#))),
         "more than 10000",
     );
-    refused(
+    assert_rejected(
         Avro,
         &format!(r#"{{"type":"record","name":"{}.R","fields":[]}}"#, "n".repeat(100_000)),
         "longer than",
     );
-    refused(
+    assert_rejected(
         Protobuf,
         &proto(&list(10_001, "", |n| format!("int32 f{n} = {n};"))),
         "more than 10000",
     );
-    refused(Protobuf, &proto(&nest(10_000, "message M {", "", "}")), "nested more");
-    refused(
+    assert_rejected(Protobuf, &proto(&nest(10_000, "message M {", "", "}")), "nested more");
+    assert_rejected(
         Protobuf,
         &proto(&format!("option (a) = {{ {} }};", nest(10_000, "a < s: '>' ", "", ">"))),
         "nested more",
     );
-    refused(Protobuf, &proto(&format!("option (a){} = 1;", ".a".repeat(100_000))), "nested more");
-    refused(Protobuf, &proto(r#"import "default"; message M {}"#), "cycle");
-    refused(Json, r##"{"allOf":[{"$ref":"#"}]}"##, "loop");
-    refused(Json, &chain(5000, "@", "{}"), "chain");
-    refused(Json, r#"{"patternProperties":{"((a{999}){999}){999}":{}}}"#, "is too complex");
-    refused(
+    assert_rejected(
+        Protobuf,
+        &proto(&format!("option (a){} = 1;", ".a".repeat(100_000))),
+        "nested more",
+    );
+    assert_rejected(Protobuf, &proto(r#"import "default"; message M {}"#), "cycle");
+    assert_rejected(Json, r##"{"allOf":[{"$ref":"#"}]}"##, "loop");
+    assert_rejected(Json, &chain(5000, "@", "{}"), "chain");
+    assert_rejected(Json, r#"{"patternProperties":{"((a{999}){999}){999}":{}}}"#, "is too complex");
+    assert_rejected(
         Json,
         &format!(r#"{{"anyOf":[{}]}}"#, list(101, ",", |n| format!(r#"{{"pattern":"{n}"}}"#))),
         "patterns",
     );
     // Both files exist, and a schema that read them would fail differently.
-    refused(Protobuf, &proto(r#"import "Cargo.toml"; message M {}"#), "not found");
-    refused(
+    assert_rejected(Protobuf, &proto(r#"import "Cargo.toml"; message M {}"#), "not found");
+    assert_rejected(
         Json,
         &format!(
             r#"{{"$ref":"file://{}/Cargo.toml"}}"#,
@@ -98,28 +102,28 @@ fn schemas() {
     );
 }
 
-fn payloads() {
+fn check_hostile_payloads() {
     assert_contains(
-        &verdict(Avro, &record(r#"{"name":"n","type":["null","R"]}"#), &vec![2; 1 << 20]),
+        &validate(Avro, &record(r#"{"name":"n","type":["null","R"]}"#), &vec![2; 1 << 20]),
         "nested more",
     );
-    assert_contains(&verdict(Avro, &record(r#"{"name":"n","type":"R"}"#), b""), "nested more");
+    assert_contains(&validate(Avro, &record(r#"{"name":"n","type":"R"}"#), b""), "nested more");
     assert_contains(
-        &verdict(Avro, r#"{"type":"array","items":"null"}"#, b"\xfe\xff\xff\xff\xff\x7f\0"),
+        &validate(Avro, r#"{"type":"array","items":"null"}"#, b"\xfe\xff\xff\xff\xff\x7f\0"),
         "items",
     );
-    assert_contains(&verdict(Avro, r#""string""#, b"\xfe\xff\xff\xff\xff\x7f"), "unexpected end");
+    assert_contains(&validate(Avro, r#""string""#, b"\xfe\xff\xff\xff\xff\x7f"), "unexpected end");
     // Each record has ten of the previous one, and none takes a byte.
     let records = list(20, ",", |n| {
         let inner = if n == 1 { "null".to_owned() } else { format!("T{}", n - 1) };
         record(&list(10, ",", |f| format!(r#"{{"name":"f{f}","type":"{inner}"}}"#)))
             .replace('R', &format!("T{n}"))
     });
-    assert_contains(&verdict(Avro, &format!("[{records}]"), &[38]), "too complex");
-    assert_contains(&verdict(Protobuf, &proto(""), &vec![0x0b; 1 << 20]), "nested more");
-    assert_contains(&verdict(Json, "{}", &vec![b'['; 1 << 20]), "nested more");
+    assert_contains(&validate(Avro, &format!("[{records}]"), &[38]), "too complex");
+    assert_contains(&validate(Protobuf, &proto(""), &vec![0x0b; 1 << 20]), "nested more");
+    assert_contains(&validate(Json, "{}", &vec![b'['; 1 << 20]), "nested more");
     assert_contains(
-        &verdict(Json, "{}", format!("[{}1]", r#"{"a":1},"#.repeat(1 << 17)).as_bytes()),
+        &validate(Json, "{}", format!("[{}1]", r#"{"a":1},"#.repeat(1 << 17)).as_bytes()),
         "JSON values",
     );
     let branches = format!(
@@ -127,25 +131,26 @@ fn payloads() {
         list(50, ",", |n| format!(r#"{{"const":"{}"}}"#, n.to_string().repeat(2000)))
     );
     assert_contains(
-        &verdict(Json, &branches, format!("[{}1]", "1,".repeat(90_000)).as_bytes()),
+        &validate(Json, &branches, format!("[{}1]", "1,".repeat(90_000)).as_bytes()),
         "too complex",
     );
 }
 
 /// Input within the limits that would take exponential time, or a deep stack, if handled naively.
-fn accepted() {
+fn check_expensive_input() {
     let deep = nest(63, "[", "1", "]");
     for keyword in ["anyOf", "allOf", "oneOf"] {
-        let fan = chain(14, &format!(r#"{{"{keyword}":[@,@,@,@,@,@]}}"#), r#"{"type":"string"}"#);
-        assert_ne!(verdict(Json, &fan, b"1"), "valid");
-        assert_eq!(verdict(Json, &fan, b"\"\"") == "valid", keyword != "oneOf");
+        let fan_out =
+            chain(14, &format!(r#"{{"{keyword}":[@,@,@,@,@,@]}}"#), r#"{"type":"string"}"#);
+        assert_ne!(validate(Json, &fan_out, b"1"), "valid");
+        assert_eq!(validate(Json, &fan_out, b"\"\"") == "valid", keyword != "oneOf");
         let tree = format!(
             r##"{{"type":"array","{keyword}":[{{"items":{{"$ref":"#"}}}},{{"items":{{"$ref":"#"}}}}]}}"##
         );
-        assert_ne!(verdict(Json, &tree, deep.as_bytes()), "valid");
+        assert_ne!(validate(Json, &tree, deep.as_bytes()), "valid");
     }
     assert_ne!(
-        verdict(
+        validate(
             Json,
             &chain(14, r#"{"anyOf":[@,@,@,@,@,@],"unevaluatedProperties":false}"#, "{}"),
             br#"{"a":1}"#
@@ -153,7 +158,7 @@ fn accepted() {
         "valid"
     );
     assert_ne!(
-        verdict(
+        validate(
             Json,
             &chain(14, r#"{"allOf":[@]}"#, r##"{"type":"array","items":{"$ref":"#"}}"##),
             deep.as_bytes()

@@ -17,7 +17,7 @@ fn parse(format: Format, text: &str) -> Schema {
 }
 
 /// The violation in a payload without a prefix, or `valid`.
-fn verdict(format: Format, schema: &str, data: &[u8]) -> String {
+fn validate(format: Format, schema: &str, data: &[u8]) -> String {
     let result = parse(format, schema)
         .into_validator()
         .validate(Payload::plain(data), &mut Budget::for_record());

@@ -4,10 +4,10 @@ use schemas::Format::Json;
 use schemas::Schema;
 use serde_json::{Value, json};
 
-use crate::{assert_contains, parse, verdict};
+use crate::{assert_contains, parse, validate};
 
 fn check(schema: &Value, document: &Value) -> String {
-    verdict(Json, &schema.to_string(), document.to_string().as_bytes())
+    validate(Json, &schema.to_string(), document.to_string().as_bytes())
 }
 
 /// Whether it matches as a `pattern`, in `propertyNames` and in `patternProperties`.
@@ -24,7 +24,7 @@ fn matches(pattern: &str, text: &str) -> [bool; 3] {
 }
 
 #[test]
-fn a_pattern_means_what_it_does_in_java_or_else_in_ecmascript() {
+fn patterns_use_java_semantics_and_fall_back_to_ecmascript() {
     for (pattern, matching, other) in [
         (r"^(?!x-)\w+", "a", "x-a"),
         (r"^(?=.*\d)(?=.*[a-z]).{3,}$", "a1b", "abc"),

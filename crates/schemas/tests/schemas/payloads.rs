@@ -4,7 +4,7 @@ use schemas::Format::{Avro, Json, Protobuf};
 use schemas::Schema;
 use schemas::framing::{SchemaId, split};
 
-use crate::{assert_contains, parse, proto, record, verdict};
+use crate::{assert_contains, parse, proto, record, validate};
 
 const FIELDS: &str = r#"{"name":"id","type":"int"},{"name":"paid","type":"boolean"},
     {"name":"tags","type":{"type":"array","items":["null","string"]}},
@@ -24,7 +24,7 @@ fn avro_violations_name_the_field() {
         (b"\x02\x01\0", "field state: unexpected end"),
         (b"\x02\x01\0\0\0\0", "2 bytes follow"),
     ] {
-        assert!(verdict(Avro, &record(FIELDS), data).starts_with(expected), "{expected}");
+        assert!(validate(Avro, &record(FIELDS), data).starts_with(expected), "{expected}");
     }
 }
 
@@ -43,23 +43,23 @@ fn protobuf_violations_name_the_field() {
         (b"\x2c", "field #5: unexpected wire type 4"),
         (b"\0", "invalid field number 0"),
     ] {
-        assert!(verdict(Protobuf, &schema, data).starts_with(expected), "{expected}");
+        assert!(validate(Protobuf, &schema, data).starts_with(expected), "{expected}");
     }
 }
 
 #[test]
 fn json_violations_name_the_field_but_not_its_value() {
     let schema = r#"{"properties":{"a":{"items":{"required":["b"],"properties":{"b":{"type":"integer"}}}}}}"#;
-    assert_eq!(verdict(Json, schema, br#"{"a":[{"b":1}]}"#), "valid");
+    assert_eq!(validate(Json, schema, br#"{"a":[{"b":1}]}"#), "valid");
     assert_eq!(
-        verdict(Json, schema, br#"{"a":[{}]}"#),
+        validate(Json, schema, br#"{"a":[{}]}"#),
         "field a[0].b: the required field is missing"
     );
     assert_eq!(
-        verdict(Json, schema, br#"{"a":[{"b":"secret"}]}"#),
+        validate(Json, schema, br#"{"a":[{"b":"secret"}]}"#),
         r#"field a[0].b: value is not of type "integer""#
     );
-    assert_contains(&verdict(Json, schema, b"{} x"), "invalid JSON");
+    assert_contains(&validate(Json, schema, b"{} x"), "invalid JSON");
 }
 
 #[test]
@@ -68,7 +68,7 @@ fn invalid_utf8_is_found_at_any_position() {
         // The first byte is also the length, 20.
         let mut data = [40; 21];
         data[position] = 0x80;
-        assert_contains(&verdict(Avro, r#""string""#, &data), "UTF-8");
+        assert_contains(&validate(Avro, r#""string""#, &data), "UTF-8");
     }
 }
 
@@ -165,7 +165,7 @@ fn matching_is_charged_by_the_size_of_the_pattern() {
                 format!(r#"{{"{text}":1}}"#),
             ),
         ] {
-            assert_contains(&verdict(Json, &schema, document.as_bytes()), expected);
+            assert_contains(&validate(Json, &schema, document.as_bytes()), expected);
         }
     }
 }

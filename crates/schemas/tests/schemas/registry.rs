@@ -17,7 +17,7 @@ pub(crate) struct Registry {
 }
 
 impl Registry {
-    pub(crate) fn ask(&mut self, line: &str, body: &Value) -> Value {
+    pub(crate) fn send(&mut self, line: &str, body: &Value) -> Value {
         let (method, target) = line.split_once(' ').expect("a method and a target");
         let request =
             Request { method: method.into(), target: target.into(), body: body.to_string().into() };
@@ -49,7 +49,7 @@ impl Registry {
     /// The error code, or else the id, or else the whole response.
     #[track_caller]
     pub(crate) fn expect(&mut self, line: &str, body: &Value, expected: impl Into<Value>) {
-        let response = self.ask(line, body);
+        let response = self.send(line, body);
         assert_eq!(
             *response.get("error_code").or(response.get("id")).unwrap_or(&response),
             expected.into(),
@@ -67,10 +67,10 @@ pub(crate) fn avro(fields: &str) -> Value {
 
 #[test]
 fn deletion_has_two_steps_and_never_frees_an_id() {
-    let (mut it, schema) = (Registry::default(), &avro(""));
-    it.expect(REGISTER, schema, 1);
-    it.expect("POST /subjects/a%2Fb/versions", schema, 1);
-    it.expect("GET /schemas/ids/1/subjects", NONE, ["a/b", "s"]);
+    let (mut registry, schema) = (Registry::default(), &avro(""));
+    registry.expect(REGISTER, schema, 1);
+    registry.expect("POST /subjects/a%2Fb/versions", schema, 1);
+    registry.expect("GET /schemas/ids/1/subjects", NONE, ["a/b", "s"]);
     for (line, expected) in [
         ("DELETE /subjects/s?permanent=true", json!(40405)),
         ("DELETE /subjects/s/versions/1?permanent=true", json!(40407)),
@@ -88,12 +88,12 @@ fn deletion_has_two_steps_and_never_frees_an_id() {
         ("DELETE /subjects/a%2Fb?permanent=true", json!([1])),
         ("GET /schemas/ids/1", json!(40403)),
     ] {
-        it.expect(line, NONE, expected);
+        registry.expect(line, NONE, expected);
     }
-    it.expect(REGISTER, schema, 2);
-    it.restores = 1;
-    it.expect("POST /subjects/t/versions", &json!({"schema": "\"int\""}), 100_003);
-    it.expect("POST /subjects/t/versions", &json!({"schema": "\"long\""}), 100_004);
+    registry.expect(REGISTER, schema, 2);
+    registry.restores = 1;
+    registry.expect("POST /subjects/t/versions", &json!({"schema": "\"int\""}), 100_003);
+    registry.expect("POST /subjects/t/versions", &json!({"schema": "\"long\""}), 100_004);
 }
 
 #[test]
@@ -116,17 +116,17 @@ fn each_level_checks_its_direction_and_versions() {
         ("FULL_TRANSITIVE", [false, false, false, false]),
     ] {
         let accepted = histories.map(|history| {
-            let mut it = Registry::default();
-            it.ask("PUT /config/s", &json!({"compatibility": level}));
+            let mut registry = Registry::default();
+            registry.send("PUT /config/s", &json!({"compatibility": level}));
             history.iter().all(|fields| {
-                let test =
-                    it.ask("POST /compatibility/subjects/s/versions?verbose=true", &avro(fields));
+                let test = registry
+                    .send("POST /compatibility/subjects/s/versions?verbose=true", &avro(fields));
                 test["messages"][0]
                     .as_str()
                     .inspect(|message| assert_contains(message, "field a: "));
                 assert_eq!(
                     test["is_compatible"],
-                    it.ask(REGISTER, &avro(fields))["error_code"] != 409
+                    registry.send(REGISTER, &avro(fields))["error_code"] != 409
                 );
                 test["is_compatible"] == true
             })
@@ -137,43 +137,43 @@ fn each_level_checks_its_direction_and_versions() {
 
 #[test]
 fn a_referenced_version_cannot_be_deleted() {
-    let mut it = Registry::default();
-    let user = &json!({"schema": r#"["R"]"#, "references": [{"name": "R", "subject": "s", "version": -1}]});
-    it.expect("POST /subjects/u/versions", user, 42201);
-    it.expect(REGISTER, &avro(""), 1);
-    it.expect("POST /subjects/u/versions", user, 2);
-    it.expect("GET /subjects/s/versions/1/referencedby", NONE, [2]);
-    it.expect("DELETE /subjects/s", NONE, 42206);
-    it.expect("DELETE /subjects/u", NONE, [1]);
-    it.expect("DELETE /subjects/s", NONE, [1]);
-    it.expect("DELETE /subjects/s?permanent=true", NONE, 42206);
+    let mut registry = Registry::default();
+    let referrer = &json!({"schema": r#"["R"]"#, "references": [{"name": "R", "subject": "s", "version": -1}]});
+    registry.expect("POST /subjects/u/versions", referrer, 42201);
+    registry.expect(REGISTER, &avro(""), 1);
+    registry.expect("POST /subjects/u/versions", referrer, 2);
+    registry.expect("GET /subjects/s/versions/1/referencedby", NONE, [2]);
+    registry.expect("DELETE /subjects/s", NONE, 42206);
+    registry.expect("DELETE /subjects/u", NONE, [1]);
+    registry.expect("DELETE /subjects/s", NONE, [1]);
+    registry.expect("DELETE /subjects/s?permanent=true", NONE, 42206);
 }
 
 #[test]
 fn an_import_keeps_ids_and_versions() {
-    let (mut it, imported) =
+    let (mut registry, imported) =
         (Registry::default(), &json!({"schema": "\"int\"", "id": 50, "version": 7}));
-    it.expect(REGISTER, imported, 42205);
-    it.ask("PUT /mode", &json!({"mode": "IMPORT"}));
-    it.expect(REGISTER, imported, 50);
-    it.expect(REGISTER, imported, 50);
-    it.expect(REGISTER, &json!({"schema": "\"long\"", "id": 50}), 42205);
-    it.expect(REGISTER, &json!({"schema": "\"long\"", "id": 51, "version": 7}), 42205);
-    it.ask("PUT /mode", &json!({"mode": "READONLY"}));
-    it.expect("DELETE /subjects/s", NONE, 42205);
-    it.expect("PUT /mode", &json!({"mode": "IMPORT"}), 42205);
-    it.ask("PUT /mode/s", &json!({"mode": "READWRITE"}));
-    it.expect(REGISTER, &json!({"schema": "\"long\""}), 51);
-    it.expect("GET /subjects/s/versions", NONE, [7, 8]);
+    registry.expect(REGISTER, imported, 42205);
+    registry.send("PUT /mode", &json!({"mode": "IMPORT"}));
+    registry.expect(REGISTER, imported, 50);
+    registry.expect(REGISTER, imported, 50);
+    registry.expect(REGISTER, &json!({"schema": "\"long\"", "id": 50}), 42205);
+    registry.expect(REGISTER, &json!({"schema": "\"long\"", "id": 51, "version": 7}), 42205);
+    registry.send("PUT /mode", &json!({"mode": "READONLY"}));
+    registry.expect("DELETE /subjects/s", NONE, 42205);
+    registry.expect("PUT /mode", &json!({"mode": "IMPORT"}), 42205);
+    registry.send("PUT /mode/s", &json!({"mode": "READWRITE"}));
+    registry.expect(REGISTER, &json!({"schema": "\"long\""}), 51);
+    registry.expect("GET /subjects/s/versions", NONE, [7, 8]);
 }
 
 #[test]
 fn equivalent_texts_have_one_id() {
-    let mut it = Registry::default();
+    let mut registry = Registry::default();
     let loose = r#"{"fields": [{"type": {"type": "int"}, "name": "a"}, {"name": "b", "type": ["x.R"]}], "name": "x.R", "type": "record"}"#;
     let java = r#"{"type":"record","name":"R","namespace":"x","fields":[{"name":"a","type":"int"},{"name":"b","type":["R"]}]}"#;
-    assert_eq!(it.ask(REGISTER, &json!({"schema": loose}))["schema"], java);
-    it.expect("POST /subjects/s", &json!({"schema": java}), 1);
+    assert_eq!(registry.send(REGISTER, &json!({"schema": loose}))["schema"], java);
+    registry.expect("POST /subjects/s", &json!({"schema": java}), 1);
     for (format, texts) in [
         (
             "JSON",
@@ -181,11 +181,11 @@ fn equivalent_texts_have_one_id() {
         ),
         ("PROTOBUF", ["int32 b = 2; int32 a = 1;", "int32 a = 1; int32 b = 2;"].map(proto)),
     ] {
-        let (mut it, [first, second]) =
+        let (mut registry, [first, second]) =
             (Registry::default(), texts.map(|text| json!({"schemaType": format, "schema": text})));
-        it.expect(REGISTER, &first, 1);
-        it.expect("POST /subjects/s", &second, 40403);
-        it.expect("POST /subjects/s?normalize=true", &second, 1);
+        registry.expect(REGISTER, &first, 1);
+        registry.expect("POST /subjects/s", &second, 40403);
+        registry.expect("POST /subjects/s?normalize=true", &second, 1);
     }
 }
 
@@ -202,85 +202,90 @@ fn a_descriptor_survives_conversion_to_text() {
            extend M { optional int32 an_extension = 10; }"#,
     ] {
         let serialize = "POST /subjects/s/versions?format=serialized";
-        let mut it = Registry::default();
-        let response = it.ask(serialize, &json!({"schemaType": "PROTOBUF", "schema": proto(text)}));
+        let mut registry = Registry::default();
+        let response =
+            registry.send(serialize, &json!({"schemaType": "PROTOBUF", "schema": proto(text)}));
         assert_eq!(response["id"], 1, "{response}");
         let descriptor = json!({"schemaType": "PROTOBUF", "schema": response["schema"]});
         // In the first text, a nested message follows a map, so its descriptor is another schema.
-        it.expect("POST /subjects/s", &descriptor, if text.contains("map<") { 40403 } else { 1 });
-        assert_eq!(Registry::default().ask(serialize, &descriptor)["schema"], response["schema"]);
+        registry.expect(
+            "POST /subjects/s",
+            &descriptor,
+            if text.contains("map<") { 40403 } else { 1 },
+        );
+        assert_eq!(Registry::default().send(serialize, &descriptor)["schema"], response["schema"]);
     }
     // Java's serializer spells out map entries.
     let entry = "message M { repeated AEntry a = 1; message AEntry { option map_entry = true; string key = 1; int32 value = 2; } }";
-    let mut it = Registry::default();
+    let mut registry = Registry::default();
     for text in [entry, "map<string, int32> a = 1;"] {
-        it.expect(REGISTER, &json!({"schemaType": "PROTOBUF", "schema": proto(text)}), 1);
+        registry.expect(REGISTER, &json!({"schemaType": "PROTOBUF", "schema": proto(text)}), 1);
     }
 }
 
 #[test]
-fn bad_requests_get_their_codes() {
-    let mut it = Registry::default();
-    it.expect(REGISTER, NONE, 400);
-    it.expect(REGISTER, &json!({"schema": "{"}), 42201);
-    it.expect(REGISTER, &avro(r#"{"name":"a","type":"int","default":"x"}"#), 42201);
-    it.expect(REGISTER, &json!({"schema": "\"int\"", "schemaTagsToAdd": [{}]}), 42201);
-    it.expect("POST /subjects/%0A/versions", &avro(""), 42208);
-    it.expect("PUT /config", &json!({"compatibility": "SIDEWAYS"}), 42203);
-    it.expect("PUT /mode", &json!({"mode": "x"}), 42204);
-    it.expect("GET /config/s", NONE, 40408);
-    it.expect(
+fn bad_requests_return_their_error_codes() {
+    let mut registry = Registry::default();
+    registry.expect(REGISTER, NONE, 400);
+    registry.expect(REGISTER, &json!({"schema": "{"}), 42201);
+    registry.expect(REGISTER, &avro(r#"{"name":"a","type":"int","default":"x"}"#), 42201);
+    registry.expect(REGISTER, &json!({"schema": "\"int\"", "schemaTagsToAdd": [{}]}), 42201);
+    registry.expect("POST /subjects/%0A/versions", &avro(""), 42208);
+    registry.expect("PUT /config", &json!({"compatibility": "SIDEWAYS"}), 42203);
+    registry.expect("PUT /mode", &json!({"mode": "x"}), 42204);
+    registry.expect("GET /config/s", NONE, 40408);
+    registry.expect(
         "GET /config/s?defaultToGlobal=true",
         NONE,
         json!({"compatibilityLevel": "BACKWARD"}),
     );
-    it.expect(
+    registry.expect(
         REGISTER,
         &json!({"schema": json!({"type": "int", "doc": "x".repeat(20_000)}).to_string()}),
         1,
     );
-    assert_contains(&it.ask(REGISTER, &json!({"schema": "\"long\""})).to_string(), "full");
+    assert_contains(&registry.send(REGISTER, &json!({"schema": "\"long\""})).to_string(), "full");
 }
 
 #[test]
 fn less_common_parameters_have_their_effect() {
-    let mut it = Registry::default();
+    let mut registry = Registry::default();
     let reference = json!([{"name": "R", "subject": "s", "version": 1}]);
-    it.expect(REGISTER, &avro(""), 1);
-    it.expect("POST /subjects/t/versions", &avro(""), 1);
-    it.expect(
+    registry.expect(REGISTER, &avro(""), 1);
+    registry.expect("POST /subjects/t/versions", &avro(""), 1);
+    registry.expect(
         "POST /subjects/u/versions",
         &json!({"schema": r#"["R"]"#, "references": reference}),
         2,
     );
-    it.expect("DELETE /subjects/u", NONE, [1]);
-    it.expect("GET /subjects/u/versions?deleted=true&deletedAsNegative=true", NONE, [-1]);
-    it.expect("GET /subjects/s/versions/1/referencedby", NONE, json!([]));
-    it.expect("GET /subjects/s/versions/1/referencedby?deleted=true", NONE, [2]);
-    it.expect("POST /compatibility/subjects/x/versions/1", &avro(""), 40402);
-    let found = it.ask("GET /schemas/ids/1?subject=t", NONE);
+    registry.expect("DELETE /subjects/u", NONE, [1]);
+    registry.expect("GET /subjects/u/versions?deleted=true&deletedAsNegative=true", NONE, [-1]);
+    registry.expect("GET /subjects/s/versions/1/referencedby", NONE, json!([]));
+    registry.expect("GET /subjects/s/versions/1/referencedby?deleted=true", NONE, [2]);
+    registry.expect("POST /compatibility/subjects/x/versions/1", &avro(""), 40402);
+    let response = registry.send("GET /schemas/ids/1?subject=t", NONE);
     assert_eq!(
-        json!([found["subject"], found["version"], found["deleted"]]),
+        json!([response["subject"], response["version"], response["deleted"]]),
         json!(["t", 1, false])
     );
     assert_eq!(
-        it.ask("GET /v1/metadata/id", NONE)["scope"]["clusters"]["kafka-cluster"],
+        registry.send("GET /v1/metadata/id", NONE)["scope"]["clusters"]["kafka-cluster"],
         "cluster"
     );
 
     for (line, body) in
         [("PUT /mode/s", json!({"mode": null})), ("DELETE /mode?recursive=true", json!({}))]
     {
-        it.ask("PUT /mode/s", &json!({"mode": "READONLY"}));
-        it.expect("PUT /mode/s", &json!({"mod": "READWRITE"}), 42204);
-        it.ask(line, &body);
-        it.expect("GET /mode/s", NONE, 40409);
+        registry.send("PUT /mode/s", &json!({"mode": "READONLY"}));
+        registry.expect("PUT /mode/s", &json!({"mod": "READWRITE"}), 42204);
+        registry.send(line, &body);
+        registry.expect("GET /mode/s", NONE, 40409);
     }
 }
 
 #[test]
 fn a_protobuf_schema_is_found_whichever_subjects_its_imports_have() {
-    let mut it = Registry::default();
+    let mut registry = Registry::default();
     let schema = |text: &str, subject: &str, version: i32| {
         let reference = json!({"name": "c.proto", "subject": subject, "version": version});
         let references = Vec::from_iter((version > 0).then_some(reference));
@@ -291,26 +296,26 @@ fn a_protobuf_schema_is_found_whichever_subjects_its_imports_have() {
         ("c.proto", "message C { int32 a = 1; } message Unused {}"),
         ("c.proto", "message C { int32 a = 1; int32 b = 2; } message Unused {}"),
     ] {
-        it.ask(&format!("POST /subjects/{subject}/versions"), &schema(text, "", 0));
+        registry.send(&format!("POST /subjects/{subject}/versions"), &schema(text, "", 0));
     }
     let order = r#"import "c.proto"; message Order { C c = 1; }"#;
-    it.expect(REGISTER, &schema(order, "customer", 1), 4);
-    it.expect("POST /subjects/s", &schema(order, "c.proto", 1), 4);
-    it.expect("POST /subjects/s", &schema(order, "c.proto", 2), 40403);
-    it.expect("POST /subjects/s", &schema(order, "", 0), 4);
-    it.expect(REGISTER, &schema(order, "", 0), 4);
-    it.expect(REGISTER, &schema(&order.replace("= 1", "= 2"), "", 0), 42201);
-    it.expect(REGISTER, &schema(order, "c.proto", 1), 5);
+    registry.expect(REGISTER, &schema(order, "customer", 1), 4);
+    registry.expect("POST /subjects/s", &schema(order, "c.proto", 1), 4);
+    registry.expect("POST /subjects/s", &schema(order, "c.proto", 2), 40403);
+    registry.expect("POST /subjects/s", &schema(order, "", 0), 4);
+    registry.expect(REGISTER, &schema(order, "", 0), 4);
+    registry.expect(REGISTER, &schema(&order.replace("= 1", "= 2"), "", 0), 42201);
+    registry.expect(REGISTER, &schema(order, "c.proto", 1), 5);
 }
 
 #[test]
 fn one_subject_cannot_fill_the_registry() {
     let mut it = Registry::default();
-    it.ask("PUT /config", &json!({"compatibility": "NONE"}));
+    it.send("PUT /config", &json!({"compatibility": "NONE"}));
     let version = |n| avro(&format!(r#"{{"name":"f{n}","type":"int"}}"#));
-    let refusal = (0..100).map(|n| it.ask(REGISTER, &version(n))).find(|it| it["id"].is_null());
-    assert_contains(&refusal.expect("it is refused").to_string(), "has used its share");
-    assert!(it.ask("POST /subjects/other/versions", &avro(""))["id"].is_number());
+    let rejection = (0..100).map(|n| it.send(REGISTER, &version(n))).find(|it| it["id"].is_null());
+    assert_contains(&rejection.expect("it is refused").to_string(), "has used its share");
+    assert!(it.send("POST /subjects/other/versions", &avro(""))["id"].is_number());
 }
 
 #[test]
@@ -319,37 +324,40 @@ fn texts_that_number_nested_messages_differently_have_different_ids() {
     let entry = "message AEntry { option map_entry = true; string key = 1; int32 value = 2; }";
     let [file, class] = ["map<string, int32> a = 1;".to_owned(), format!("repeated AEntry a = 1; {entry}")]
         .map(|map| json!({"schemaType": "PROTOBUF", "schema": proto(&format!("message M {{ {map} {nested} }}"))}));
-    let mut it = Registry::default();
-    let first = it.ask("POST /subjects/s/versions?format=serialized", &file);
+    let mut registry = Registry::default();
+    let first = registry.send("POST /subjects/s/versions?format=serialized", &file);
     let descriptor = json!({"schemaType": "PROTOBUF", "schema": first["schema"]});
     for line in ["POST /subjects/s", "POST /subjects/s?normalize=true"] {
-        it.expect(line, &class, 40403);
-        it.expect(line, &descriptor, 40403);
+        registry.expect(line, &class, 40403);
+        registry.expect(line, &descriptor, 40403);
     }
-    let second = it.ask(REGISTER, &descriptor);
+    let second = registry.send(REGISTER, &descriptor);
     // Go's parser refuses a declared entry.
     let text = second["schema"].as_str().expect("it is registered");
     assert!(text.contains("message AEntry_map_entry {}") && !text.contains("option"), "{text}");
-    it.expect("POST /subjects/s", &json!({"schemaType": "PROTOBUF", "schema": text}), 2);
-    assert_eq!(it.ask("GET /schemas/ids/2?format=serialized", NONE)["schema"], first["schema"]);
+    registry.expect("POST /subjects/s", &json!({"schemaType": "PROTOBUF", "schema": text}), 2);
+    assert_eq!(
+        registry.send("GET /schemas/ids/2?format=serialized", NONE)["schema"],
+        first["schema"]
+    );
     assert_ne!(first["guid"], second["guid"]);
     for (schema, id) in [(&file, 1), (&class, 2), (&descriptor, 2)] {
-        it.expect("POST /subjects/s", schema, id);
-        it.expect("POST /subjects/other/versions", schema, id);
+        registry.expect("POST /subjects/s", schema, id);
+        registry.expect("POST /subjects/other/versions", schema, id);
     }
 }
 
 #[test]
-fn the_text_of_gos_serializer_finds_a_file_with_its_nested_messages_first() {
+fn go_serializer_text_matches_a_file_with_nested_messages_first() {
     let (map, nested) = ("map<string, int32> a = 1;", "message Line {}");
     let [file, printed] = [[nested, map], [map, nested]].map(|[first, second]| {
         json!({"schemaType": "PROTOBUF", "schema": proto(&format!("message M {{ {first} {second} }}"))})
     });
-    let mut it = Registry::default();
-    it.expect(REGISTER, &file, 1);
-    it.expect("POST /subjects/s", &printed, 1);
-    it.expect(REGISTER, &printed, 1);
+    let mut registry = Registry::default();
+    registry.expect(REGISTER, &file, 1);
+    registry.expect("POST /subjects/s", &printed, 1);
+    registry.expect(REGISTER, &printed, 1);
     // Consumers that compile the printed text would give `Line` another position than the file's producers.
-    it.expect("POST /subjects/t/versions", &printed, 2);
-    it.expect("POST /subjects/t", &file, 40403);
+    registry.expect("POST /subjects/t/versions", &printed, 2);
+    registry.expect("POST /subjects/t", &file, 40403);
 }

@@ -20,23 +20,23 @@ use anyhow::{Result, bail};
 use clap::Parser;
 use sim::campaign::{Totals, Trial};
 use sim::klamm::{Klamm, Workload, has_bucket};
-use sim::panics::Panics;
+use sim::panics::PanicRecorder;
 use sim::results;
-use sim::storm;
-use sim::storm::System;
+use sim::runner;
+use sim::runner::System;
 
 /// As the brokers have it: two storms at a time would wait for each other's locks.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// Lines of a trace that are kept when one is asked for.
-const TRACE_LINES_MAX: usize = 5_000_000;
+const MAX_TRACE_LINES: usize = 5_000_000;
 
 /// Runs a real broker through the storm.
 #[derive(Parser)]
 struct Args {
     /// Seeds to run: `A..B`, the last not among them.
-    #[arg(long, default_value = "0..60", value_parser = range)]
+    #[arg(long, default_value = "0..60", value_parser = parse_range)]
     seeds: Range<u64>,
     /// Only those of them in which old segments go to a bucket: every fourth.
     #[arg(long)]
@@ -75,12 +75,12 @@ impl Args {
         Klamm::new(self.brokers).with_workload(self.workload)
     }
 
-    fn wants(&self, seed: u64) -> bool {
+    fn includes(&self, seed: u64) -> bool {
         self.seeds.contains(&seed) && (!self.bucket || has_bucket(seed))
     }
 }
 
-fn range(text: &str) -> Result<Range<u64>, String> {
+fn parse_range(text: &str) -> Result<Range<u64>, String> {
     let parse = |text: &str| text.parse().map_err(|error| format!("{text}: {error}"));
     let (from, to) = text.split_once("..").ok_or("write it as 0..60")?;
     Ok(parse(from)?..parse(to)?)
@@ -95,8 +95,8 @@ fn main() -> ExitCode {
         _ if args.workload == Workload::Recovery && args.brokers != 3 => {
             Err(anyhow::anyhow!("the recovery workload needs --brokers 3"))
         }
-        Some(seed) => one(seed, &args),
-        None => many(&args),
+        Some(seed) => run_seed(seed, &args),
+        None => run_campaign(&args),
     };
     match outcome {
         Ok(()) => ExitCode::SUCCESS,
@@ -108,9 +108,9 @@ fn main() -> ExitCode {
 }
 
 /// Runs one seed twice: it must tell the same story.
-fn one(seed: u64, args: &Args) -> Result<()> {
-    let panics = Panics::listen();
-    let run = || storm::run(&args.system(), seed, TRACE_LINES_MAX, &panics);
+fn run_seed(seed: u64, args: &Args) -> Result<()> {
+    let panics = PanicRecorder::install();
+    let run = || runner::run(&args.system(), seed, MAX_TRACE_LINES, &panics);
     let outcome = run();
     if args.trace {
         for line in outcome.trace.lines() {
@@ -123,77 +123,83 @@ fn one(seed: u64, args: &Args) -> Result<()> {
         outcome.acked,
         outcome.trace.events(),
         outcome.trace.hash(),
-        if outcome.counts() { "" } else { "; too little happened for it to count" }
+        if outcome.is_significant() { "" } else { "; too little happened for it to count" }
     );
     println!("faults: {:?}\nevaluated: {:?}", outcome.faults, outcome.evaluated);
-    for (property, why) in &outcome.broken {
-        println!("BROKEN {property}: {why}");
+    for (property, message) in &outcome.violations {
+        println!("BROKEN {property}: {message}");
     }
-    if let Some((at, left, right)) = outcome.trace.first_difference(&run().trace) {
-        bail!("the seed has two stories; they part at event {at}:\n  {left}\n  {right}");
+    if let Some((index, left, right)) = outcome.trace.first_difference(&run().trace) {
+        bail!("the seed has two stories; they part at event {index}:\n  {left}\n  {right}");
     }
-    if !outcome.broken.is_empty() {
+    if !outcome.violations.is_empty() {
         bail!("seed {seed} is broken");
     }
     Ok(())
 }
 
-fn many(args: &Args) -> Result<()> {
+fn run_campaign(args: &Args) -> Result<()> {
     let commit = results::commit()?;
     let mut trials: Vec<Trial> = results::read(args.resume.as_deref())?;
-    trials.retain(|trial| args.wants(trial.seed) && trial.brokers == args.brokers);
+    trials.retain(|trial| args.includes(trial.seed) && trial.brokers == args.brokers);
     let property = args.system().checks()[0].name;
     trials.retain(|trial| trial.evaluated.contains_key(property));
     // A seed that failed runs again: it may have been fixed.
-    trials.retain(|trial| trial.broken.is_empty());
+    trials.retain(|trial| trial.violations.is_empty());
     let done: BTreeSet<u64> = trials.iter().map(|trial| trial.seed).collect();
-    let begun = Instant::now();
-    let before = trials.len();
-    run(args, &commit, &done, &mut trials)?;
-    let seconds = begun.elapsed().as_secs_f64();
-    let ran = trials.len() - before;
-    println!("{ran} seeds in {seconds:.0} s, {before} taken over, at {commit}");
+    let started = Instant::now();
+    let resumed = trials.len();
+    run_pending(args, &commit, &done, &mut trials)?;
+    let seconds = started.elapsed().as_secs_f64();
+    let ran = trials.len() - resumed;
+    println!("{ran} seeds in {seconds:.0} s, {resumed} taken over, at {commit}");
     report(&trials, args)
 }
 
 /// Runs the seeds that are not done.
-fn run(args: &Args, commit: &str, done: &BTreeSet<u64>, trials: &mut Vec<Trial>) -> Result<()> {
-    let panics = Panics::listen();
+fn run_pending(
+    args: &Args,
+    commit: &str,
+    done: &BTreeSet<u64>,
+    trials: &mut Vec<Trial>,
+) -> Result<()> {
+    let panics = PanicRecorder::install();
     let next = AtomicU64::new(args.seeds.start);
-    let enough = AtomicBool::new(false);
-    let (tell, told) = mpsc::channel();
+    let should_stop = AtomicBool::new(false);
+    let (trials_tx, trials_rx) = mpsc::channel();
     std::thread::scope(|scope| {
         for _ in 0..args.jobs.max(1) {
-            let (tell, panics, next, enough) = (tell.clone(), &panics, &next, &enough);
+            let (trials_tx, panics, next, should_stop) =
+                (trials_tx.clone(), &panics, &next, &should_stop);
             scope.spawn(move || {
                 loop {
                     let seed = next.fetch_add(1, Ordering::Relaxed);
-                    if seed >= args.seeds.end || enough.load(Ordering::Relaxed) {
+                    if seed >= args.seeds.end || should_stop.load(Ordering::Relaxed) {
                         return;
                     }
-                    if done.contains(&seed) || !args.wants(seed) {
+                    if done.contains(&seed) || !args.includes(seed) {
                         continue;
                     }
-                    let outcome = storm::run(&args.system(), seed, 0, panics);
-                    if tell.send(Trial::new(commit, args.brokers, seed, &outcome)).is_err() {
+                    let outcome = runner::run(&args.system(), seed, 0, panics);
+                    if trials_tx.send(Trial::new(commit, args.brokers, seed, &outcome)).is_err() {
                         return;
                     }
                 }
             });
         }
-        drop(tell);
-        for trial in told {
+        drop(trials_tx);
+        for trial in trials_rx {
             if let Some(file) = &args.resume {
                 results::append(file, &trial)?;
             }
-            for why in &trial.broken {
-                println!("seed {}: BROKEN {why}", trial.seed);
+            for message in &trial.violations {
+                println!("seed {}: BROKEN {message}", trial.seed);
             }
-            let breaks = |property: &String| trial.breaks(property);
-            if (args.fail_fast && !trial.broken.is_empty())
-                || args.until.as_ref().is_some_and(breaks)
+            let violates = |property: &String| trial.violates(property);
+            if (args.fail_fast && !trial.violations.is_empty())
+                || args.until.as_ref().is_some_and(violates)
             {
-                enough.store(true, Ordering::Relaxed);
+                should_stop.store(true, Ordering::Relaxed);
             }
             trials.push(trial);
         }
@@ -204,32 +210,32 @@ fn run(args: &Args, commit: &str, done: &BTreeSet<u64>, trials: &mut Vec<Trial>)
 fn report(trials: &[Trial], args: &Args) -> Result<()> {
     let mut totals = Totals::with_checks(trials, args.brokers, args.system().checks());
     if args.bucket && args.workload == Workload::Records {
-        totals.expect_mishaps();
+        totals.expect_bucket_faults();
     }
     if let faults @ [_, ..] = args.system().scripted_faults() {
         totals.expect_only(faults);
     }
     let (counted, uncounted) = totals.trials;
     println!("runs: {counted} count, {uncounted} do not; {} acknowledged records", totals.acked);
-    for (what, counts) in [("fault", &totals.faults), ("property", &totals.evaluated)] {
+    for (kind, counts) in [("fault", &totals.faults), ("property", &totals.evaluated)] {
         for (name, count) in counts {
-            println!("{what:>8}  {name:<26} {count}");
+            println!("{kind:>8}  {name:<26} {count}");
         }
     }
-    for seed in &totals.broken {
+    for seed in &totals.failed_seeds {
         let workload = format!(" --workload {:?}", args.workload).to_lowercase();
         let options = format!("--brokers {}{workload} --seed {seed}", args.brokers);
         println!("see it again: cargo run -p sim --bin simulate -- {options} --trace");
     }
     if let Some(property) = &args.until {
-        let caught = trials.iter().filter(|trial| trial.breaks(property)).map(|trial| trial.seed);
+        let caught = trials.iter().filter(|trial| trial.violates(property)).map(|trial| trial.seed);
         let Some(seed) = caught.min() else { bail!("{property} is broken in none of the seeds") };
         println!("{property} is broken in seed {seed}");
         return Ok(());
     }
     if args.fail_fast {
         // Whoever wants to hear of the first failure alone does not ask whether all was tried.
-        return if totals.broken.is_empty() { Ok(()) } else { bail!("something is broken") };
+        return if totals.failed_seeds.is_empty() { Ok(()) } else { bail!("something is broken") };
     }
     let failures = totals.failures();
     if failures.is_empty() { Ok(()) } else { bail!("{}", failures.join("; ")) }

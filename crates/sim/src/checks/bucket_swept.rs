@@ -2,26 +2,26 @@
 
 use crate::history::{Event, History};
 
-use super::Verdict;
+use super::CheckResult;
 
-pub(super) fn judge(history: &History) -> Verdict {
-    let mut verdict = Verdict::default();
+pub(super) fn check(history: &History) -> CheckResult {
+    let mut result = CheckResult::default();
     for (_, event) in history.events() {
-        let Event::Stored { folder, unnamed, .. } = event else { continue };
-        verdict.judge(unnamed.is_empty(), || {
-            format!("{folder}: {} objects, the first is {}", unnamed.len(), unnamed[0])
+        let Event::BucketState { dir, orphans, .. } = event else { continue };
+        result.expect(orphans.is_empty(), || {
+            format!("{dir}: {} objects, the first is {}", orphans.len(), orphans[0])
         });
     }
-    verdict
+    result
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::told::check;
-    use super::judge;
+    use super::super::test_support::assert_detects;
+    use super::check;
 
     #[test]
-    fn what_nobody_needs_is_caught() {
-        check(judge, "stored:", "stored:a,b");
+    fn orphans_are_caught() {
+        assert_detects(check, "stored:", "stored:a,b");
     }
 }

@@ -3,24 +3,24 @@
 
 use crate::history::{Event, History};
 
-use super::Verdict;
+use super::CheckResult;
 
-pub(super) fn judge(history: &History) -> Verdict {
-    let mut verdict = Verdict::default();
+pub(super) fn check(history: &History) -> CheckResult {
+    let mut result = CheckResult::default();
     for (_, event) in history.events() {
-        let Event::Stored { folder, missing, .. } = event else { continue };
-        verdict.judge(missing.is_empty(), || format!("{folder}: {}", missing.join("; ")));
+        let Event::BucketState { dir, missing, .. } = event else { continue };
+        result.expect(missing.is_empty(), || format!("{dir}: {}", missing.join("; ")));
     }
-    verdict
+    result
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::told::check;
-    use super::judge;
+    use super::super::test_support::assert_detects;
+    use super::check;
 
     #[test]
-    fn a_hole_is_caught() {
-        check(judge, "stored:a/", "stored:/b,c");
+    fn missing_object_is_caught() {
+        assert_detects(check, "stored:a/", "stored:/b,c");
     }
 }

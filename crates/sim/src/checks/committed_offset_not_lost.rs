@@ -2,51 +2,53 @@
 //! being committed meanwhile.
 
 use crate::history::{Event, History};
-use crate::oracle::Positions;
+use crate::oracle::OffsetOracle;
 
-use super::Verdict;
+use super::CheckResult;
 
-pub(super) fn judge(history: &History) -> Verdict {
-    let mut verdict = Verdict::default();
-    let positions = Positions::promised(history);
-    for (told, event) in history.events() {
-        let Event::PositionRead { group, partition, asked, offset } = event else { continue };
-        let possible = positions.possible(group, partition, *asked, told);
-        verdict.judge(possible.contains(offset), || {
+pub(super) fn check(history: &History) -> CheckResult {
+    let mut result = CheckResult::default();
+    let oracle = OffsetOracle::from_history(history);
+    for (responded_at, event) in history.events() {
+        let Event::OffsetFetched { group, partition, requested_at, offset } = event else {
+            continue;
+        };
+        let possible = oracle.possible(group, partition, *requested_at, responded_at);
+        result.expect(possible.contains(offset), || {
             format!("{group} in {partition}: found {offset:?}, possible were {possible:?}")
         });
     }
-    verdict
+    result
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::told::check;
-    use super::judge;
+    use super::super::test_support::assert_detects;
+    use super::check;
 
     #[test]
-    fn a_position_that_is_gone_or_older_than_promised_is_caught() {
-        check(judge, "position:none commit:1=5 committed:1 position:5", "position:5");
-        check(judge, "position:none", "commit:1=5 committed:1 position:none");
-        check(
-            judge,
+    fn lost_or_stale_offset_is_caught() {
+        assert_detects(check, "position:none commit:1=5 committed:1 position:5", "position:5");
+        assert_detects(check, "position:none", "commit:1=5 committed:1 position:none");
+        assert_detects(
+            check,
             "commit:1=5 committed:1 commit:2=9 committed:2 position:9",
             "commit:1=5 committed:1 commit:2=9 committed:2 position:5",
         );
     }
 
     #[test]
-    fn a_commit_without_an_answer_may_be_found_or_not() {
-        for found in ["5", "9"] {
-            let good = format!("commit:1=5 committed:1 commit:2=9 position:{found}");
-            check(judge, &good, "commit:1=5 committed:1 commit:2=9 position:7");
+    fn commit_with_unknown_outcome_may_or_may_not_be_visible() {
+        for offset in ["5", "9"] {
+            let good = format!("commit:1=5 committed:1 commit:2=9 position:{offset}");
+            assert_detects(check, &good, "commit:1=5 committed:1 commit:2=9 position:7");
         }
     }
 
     #[test]
-    fn a_refused_commit_is_not_found() {
-        check(
-            judge,
+    fn rejected_commit_must_not_be_visible() {
+        assert_detects(
+            check,
             "commit:1=5 committed:1 commit:2=9 refused:2 position:5",
             "commit:1=5 committed:1 commit:2=9 refused:2 position:9",
         );

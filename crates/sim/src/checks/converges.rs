@@ -3,36 +3,36 @@
 
 use crate::history::{Event, History};
 
-use super::Verdict;
+use super::CheckResult;
 
-pub(super) fn judge(history: &History) -> Verdict {
-    let mut verdict = Verdict::default();
+pub(super) fn check(history: &History) -> CheckResult {
+    let mut result = CheckResult::default();
     for (_, event) in history.events() {
-        if let Event::LeftBehind { what } = event {
-            verdict.judge(what.is_empty(), || what.join("; "));
+        if let Event::MaintenanceLeftovers { items } = event {
+            result.expect(items.is_empty(), || items.join("; "));
         }
-        let Event::Placed { partition, replicas, in_sync } = event else { continue };
-        let lags = |replica: &&i32| !in_sync.contains(replica);
-        verdict.judge(!replicas.iter().any(|replica| lags(&replica)), || {
-            let lagging: Vec<&i32> = replicas.iter().filter(lags).collect();
+        let Event::ReplicaState { partition, replicas, in_sync } = event else { continue };
+        let is_lagging = |replica: &&i32| !in_sync.contains(replica);
+        result.expect(!replicas.iter().any(|replica| is_lagging(&replica)), || {
+            let lagging: Vec<&i32> = replicas.iter().filter(is_lagging).collect();
             format!("{partition}: of {replicas:?}, {lagging:?} are not in sync")
         });
     }
-    verdict
+    result
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::told::check;
-    use super::judge;
+    use super::super::test_support::assert_detects;
+    use super::check;
 
     #[test]
-    fn a_replica_that_stays_behind_is_caught() {
-        check(judge, "placed:0,1,2/2,0,1", "placed:0,1,2/0,2");
+    fn replica_that_stays_out_of_sync_is_caught() {
+        assert_detects(check, "placed:0,1,2/2,0,1", "placed:0,1,2/0,2");
     }
 
     #[test]
-    fn what_is_left_behind_is_caught() {
-        check(judge, "left:", "left:lease,drain");
+    fn maintenance_leftovers_are_caught() {
+        assert_detects(check, "left:", "left:lease,drain");
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::{Check, Verdict};
+use super::{Check, CheckResult};
 use crate::history::{Event, History};
 
 /// A group with classic and KIP-848 members, and a streams group.
@@ -15,7 +15,7 @@ pub const PARTITIONS: i32 = 8;
 
 /// The partitions that a worker processes. It replaces the worker's previous report.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Holding {
+pub struct Ownership {
     /// The group.
     pub group: &'static str,
     /// The worker.
@@ -30,48 +30,52 @@ pub struct Holding {
 
 /// All properties.
 pub const ALL: [Check; 2] = [
-    Check { name: "one_owner_per_partition", judge: one_owner_per_partition },
-    Check { name: "groups_converge", judge: groups_converge },
+    Check { name: "one_owner_per_partition", run: one_owner_per_partition },
+    Check { name: "groups_converge", run: groups_converge },
 ];
 
-fn holdings(history: &History) -> impl Iterator<Item = &Holding> {
+fn ownership_reports(history: &History) -> impl Iterator<Item = &Ownership> {
     history.events().filter_map(|(_, event)| match event {
-        Event::Holds(holding) => Some(holding),
+        Event::GroupOwnership(ownership) => Some(ownership),
         _ => None,
     })
 }
 
 /// Two members with live sessions never own the same partition.
-fn one_owner_per_partition(history: &History) -> Verdict {
-    let (mut verdict, mut latest) = (Verdict::default(), BTreeMap::new());
-    for new in holdings(history) {
+fn one_owner_per_partition(history: &History) -> CheckResult {
+    let (mut result, mut latest) = (CheckResult::default(), BTreeMap::new());
+    for new in ownership_reports(history) {
         latest.insert((new.group, new.worker), new);
         let others = latest.values().filter(|it| it.group == new.group && it.worker != new.worker);
         for other in others.filter(|it| new.at < it.until.min(new.until)) {
-            verdict.judge(other.partitions.is_disjoint(&new.partitions), || {
+            result.expect(other.partitions.is_disjoint(&new.partitions), || {
                 format!("{new:?} overlaps {other:?}")
             });
         }
     }
-    verdict
+    result
 }
 
 /// Checks that at `now` all workers are members, and share all partitions evenly.
-pub fn convergence(history: &History, now: Duration) -> Verdict {
-    let mut verdict = Verdict::default();
+pub fn convergence(history: &History, now: Duration) -> CheckResult {
+    let mut result = CheckResult::default();
     for group in GROUPS {
-        let latest: BTreeMap<_, _> =
-            holdings(history).filter(|it| it.group == group).map(|it| (it.worker, it)).collect();
-        let shares: Vec<_> =
+        let latest: BTreeMap<_, _> = ownership_reports(history)
+            .filter(|it| it.group == group)
+            .map(|it| (it.worker, it))
+            .collect();
+        let assignments: Vec<_> =
             latest.values().filter(|it| now < it.until).map(|it| &it.partitions).collect();
-        let is_complete = (0..PARTITIONS).all(|index| shares.iter().any(|it| it.contains(&index)));
-        let is_even = shares.iter().all(|it| it.len() <= (PARTITIONS as usize).div_ceil(WORKERS));
-        verdict.judge(is_complete && is_even, || format!("{group} ended with {shares:?}"));
+        let is_complete =
+            (0..PARTITIONS).all(|index| assignments.iter().any(|it| it.contains(&index)));
+        let is_even =
+            assignments.iter().all(|it| it.len() <= (PARTITIONS as usize).div_ceil(WORKERS));
+        result.expect(is_complete && is_even, || format!("{group} ended with {assignments:?}"));
     }
-    verdict
+    result
 }
 
-fn groups_converge(history: &History) -> Verdict {
+fn groups_converge(history: &History) -> CheckResult {
     let end = history.events().find_map(|(_, event)| match event {
         Event::GroupsEnd(at) => Some(*at),
         _ => None,

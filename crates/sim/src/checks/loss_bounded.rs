@@ -6,22 +6,22 @@ use std::time::Duration;
 
 use crate::history::{Event, History, Moment};
 
-use super::Verdict;
+use super::CheckResult;
 
 /// `klamm.flush.interval.ms`, one second, and as much again for a flush that runs already or is slow.
-const BOUND: Duration = Duration::from_millis(3_000);
+const MAX_LOSS_WINDOW: Duration = Duration::from_millis(3_000);
 
-pub(super) fn judge(history: &History) -> Verdict {
-    let mut verdict = Verdict::default();
-    let lossy = history.lossy();
+pub(super) fn check(history: &History) -> CheckResult {
+    let mut result = CheckResult::default();
+    let lossy = history.lossy_topics();
     let mut sent: BTreeMap<_, Moment> = BTreeMap::new();
-    let mut powerless: Vec<(Moment, Duration)> = Vec::new();
+    let mut power_losses: Vec<(Moment, Duration)> = Vec::new();
     for (moment, event) in history.events() {
         match event {
             Event::Sent { partition, record, .. } => {
                 sent.insert((partition, *record), moment);
             }
-            Event::PowerLost { at } => powerless.push((moment, *at)),
+            Event::PowerLost { at } => power_losses.push((moment, *at)),
             _ => {}
         }
     }
@@ -39,32 +39,32 @@ pub(super) fn judge(history: &History) -> Verdict {
         // The acknowledgement may have been on its way for long: only the sending is known to come
         // before it was promised.
         let sent = sent.get(&(partition, *record));
-        let is_exposed = powerless
-            .iter()
-            .any(|(moment, lost)| sent.is_none_or(|sent| sent < moment) && *lost <= *at + BOUND);
-        verdict.judge(is_exposed || records.get(offset) == Some(record), || {
-            format!("{partition}@{offset}: {record}, acknowledged at {at:?}, is lost; power was lost at {powerless:?}")
+        let may_be_lost = power_losses.iter().any(|(moment, flushed_until)| {
+            sent.is_none_or(|sent| sent < moment) && *flushed_until <= *at + MAX_LOSS_WINDOW
+        });
+        result.expect(may_be_lost || records.get(offset) == Some(record), || {
+            format!("{partition}@{offset}: {record}, acknowledged at {at:?}, is lost; power was lost at {power_losses:?}")
         });
     }
-    verdict
+    result
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::told::{check, history};
-    use super::judge;
+    use super::super::test_support::{assert_detects, history};
+    use super::check;
 
     #[test]
-    fn what_was_lost_long_after_its_acknowledgement_is_caught() {
-        check(
-            judge,
+    fn loss_long_after_the_acknowledgement_is_caught() {
+        assert_detects(
+            check,
             "lossy sent:1 acked:1@0 power:900 final:0=",
             "lossy power:5 sent:1 acked:1@0 power:9000 final:0=",
         );
     }
 
     #[test]
-    fn without_a_power_loss_the_stricter_property_judges() {
-        assert_eq!(judge(&history("lossy acked:1@0 final:0=")).evaluated, 0);
+    fn check_does_not_apply_without_a_power_loss() {
+        assert_eq!(check(&history("lossy acked:1@0 final:0=")).evaluated, 0);
     }
 }

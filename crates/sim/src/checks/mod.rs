@@ -27,22 +27,22 @@ mod watermark_monotonic;
 
 /// What a check found.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Verdict {
+pub struct CheckResult {
     /// How often the property was evaluated.
     pub evaluated: u64,
     /// Each way in which it is broken, in words; at most [`BROKEN_MAX`].
-    pub broken: Vec<String>,
+    pub violations: Vec<String>,
 }
 
 /// Violations that one check names; the first few tell enough.
-pub const BROKEN_MAX: usize = 10;
+pub const MAX_VIOLATIONS: usize = 10;
 
-impl Verdict {
+impl CheckResult {
     /// Judges once: `holds`, or else `why` not.
-    fn judge(&mut self, holds: bool, why: impl FnOnce() -> String) {
+    fn expect(&mut self, holds: bool, message: impl FnOnce() -> String) {
         self.evaluated += 1;
-        if !holds && self.broken.len() < BROKEN_MAX {
-            self.broken.push(why());
+        if !holds && self.violations.len() < MAX_VIOLATIONS {
+            self.violations.push(message());
         }
     }
 }
@@ -53,37 +53,37 @@ pub struct Check {
     /// Its name, which is its file's.
     pub name: &'static str,
     /// Judges a history.
-    pub judge: fn(&History) -> Verdict,
+    pub run: fn(&History) -> CheckResult,
 }
 
 /// All properties.
 pub const ALL: [Check; 16] = [
-    Check { name: "bucket_swept", judge: bucket_swept::judge },
-    Check { name: "bucket_whole", judge: bucket_whole::judge },
-    Check { name: "committed_offset_not_lost", judge: committed_offset_not_lost::judge },
-    Check { name: "converges", judge: converges::judge },
-    Check { name: "loss_bounded", judge: loss_bounded::judge },
-    Check { name: "no_acked_loss", judge: no_acked_loss::judge },
-    Check { name: "no_duplicate", judge: no_duplicate::judge },
-    Check { name: "nothing_invented", judge: nothing_invented::judge },
-    Check { name: "offsets_dense", judge: offsets_dense::judge },
-    Check { name: "one_owner_per_generation", judge: one_owner_per_generation::judge },
-    Check { name: "order_per_partition", judge: order_per_partition::judge },
-    Check { name: "reads_agree", judge: reads_agree::judge },
-    Check { name: "reads_intact", judge: reads_intact::judge },
-    Check { name: "recovers", judge: recovers::judge },
-    Check { name: "replicas_agree", judge: replicas_agree::judge },
-    Check { name: "watermark_monotonic", judge: watermark_monotonic::judge },
+    Check { name: "bucket_swept", run: bucket_swept::check },
+    Check { name: "bucket_whole", run: bucket_whole::check },
+    Check { name: "committed_offset_not_lost", run: committed_offset_not_lost::check },
+    Check { name: "converges", run: converges::check },
+    Check { name: "loss_bounded", run: loss_bounded::check },
+    Check { name: "no_acked_loss", run: no_acked_loss::check },
+    Check { name: "no_duplicate", run: no_duplicate::check },
+    Check { name: "nothing_invented", run: nothing_invented::check },
+    Check { name: "offsets_dense", run: offsets_dense::check },
+    Check { name: "one_owner_per_generation", run: one_owner_per_generation::check },
+    Check { name: "order_per_partition", run: order_per_partition::check },
+    Check { name: "reads_agree", run: reads_agree::check },
+    Check { name: "reads_intact", run: reads_intact::check },
+    Check { name: "recovers", run: recovers::check },
+    Check { name: "replicas_agree", run: replicas_agree::check },
+    Check { name: "watermark_monotonic", run: watermark_monotonic::check },
 ];
 
 /// Histories in a few words, for the checks' own tests.
 #[cfg(test)]
-mod told {
+mod test_support {
     use std::time::Duration;
 
     use crate::history::{CommitId, Event, History, Partition, RecordId};
 
-    use super::Verdict;
+    use super::CheckResult;
 
     pub(super) fn partition() -> Partition {
         Partition { topic: "t".to_owned(), index: 0 }
@@ -99,35 +99,37 @@ mod told {
 
     /// A final log, a sending and so on from words such as `sent:1`, `acked:1@0`, `final:0=1,2`.
     fn event(word: &str, now: crate::history::Moment) -> Event {
-        let (what, rest) = word.split_once(':').unwrap_or((word, ""));
-        let at = |text: &str| {
+        let (kind, rest) = word.split_once(':').unwrap_or((word, ""));
+        let parse_record_at = |text: &str| {
             let (record_number, offset) = text.split_once('@').unwrap();
             (record(number(record_number)), i64::from(number(offset)))
         };
         let partition = partition();
-        match what {
-            "wanted" => Event::Wanted { partition },
+        match kind {
+            "wanted" => Event::ProduceTarget { partition },
             "sent" => Event::Sent { partition, record: record(number(rest)), idempotent: true },
             "acked" => {
-                let (record, offset) = at(rest);
+                let (record, offset) = parse_record_at(rest);
                 Event::Acked { partition, record, offset, at: Duration::ZERO }
             }
             "read" => {
-                let (record, offset) = at(rest);
+                let (record, offset) = parse_record_at(rest);
                 Event::Read { partition, offset, record }
             }
-            "watermark" => Event::Watermark { partition, asked: now, offset: number(rest).into() },
+            "watermark" => {
+                Event::Watermark { partition, requested_at: now, offset: number(rest).into() }
+            }
             "commit" => {
                 let (commit, offset) = rest.split_once('=').unwrap();
                 let commit = CommitId(number(commit).into());
                 let (group, offset) = ("g".to_owned(), number(offset).into());
-                Event::CommitAsked { commit, group, partition, offset }
+                Event::CommitRequested { commit, group, partition, offset }
             }
             "committed" => Event::CommitAcked { commit: CommitId(number(rest).into()) },
-            "refused" => Event::CommitRefused { commit: CommitId(number(rest).into()) },
+            "refused" => Event::CommitRejected { commit: CommitId(number(rest).into()) },
             "position" => {
                 let offset = rest.parse().ok();
-                Event::PositionRead { group: "g".to_owned(), partition, asked: now, offset }
+                Event::OffsetFetched { group: "g".to_owned(), partition, requested_at: now, offset }
             }
             "assigned" => {
                 let (generation, member) = rest.split_once('=').unwrap();
@@ -135,7 +137,7 @@ mod told {
                 let (group, member) = ("g".to_owned(), member.to_owned());
                 Event::Assigned { group, generation, member, partitions: vec![partition] }
             }
-            "damaged" => Event::Damaged { partition, why: rest.to_owned() },
+            "damaged" => Event::CorruptRead { partition, reason: rest.to_owned() },
             "lossy" => Event::Lossy { topic: "t".to_owned() },
             "power" => Event::PowerLost { at: Duration::from_millis(number(rest).into()) },
             "healed" => Event::Healed,
@@ -145,24 +147,24 @@ mod told {
                     let ids = text.split(',').filter(|id| !id.is_empty());
                     ids.map(|id| i32::try_from(number(id)).unwrap()).collect()
                 };
-                Event::Placed { partition, replicas: ids(replicas), in_sync: ids(in_sync) }
+                Event::ReplicaState { partition, replicas: ids(replicas), in_sync: ids(in_sync) }
             }
             "left" => {
-                let what = rest.split(',').filter(|what| !what.is_empty());
-                Event::LeftBehind { what: what.map(str::to_owned).collect() }
+                let kind = rest.split(',').filter(|kind| !kind.is_empty());
+                Event::MaintenanceLeftovers { items: kind.map(str::to_owned).collect() }
             }
             "stored" => {
-                let (unnamed, missing) = rest.split_once('/').unwrap_or((rest, ""));
-                let [unnamed, missing] = [unnamed, missing].map(|names| {
+                let (orphans, missing) = rest.split_once('/').unwrap_or((rest, ""));
+                let [orphans, missing] = [orphans, missing].map(|names| {
                     let names = names.split(',').filter(|name| !name.is_empty());
                     names.map(str::to_owned).collect()
                 });
-                Event::Stored { folder: "t/0".to_owned(), unnamed, missing }
+                Event::BucketState { dir: "t/0".to_owned(), orphans, missing }
             }
             "copy" => {
                 let (broker, log) = rest.split_once('=').unwrap();
                 let broker = i32::try_from(number(broker)).unwrap();
-                Event::Copy { partition, broker, log: log.to_owned().into() }
+                Event::ReplicaLog { partition, broker, log: log.to_owned().into() }
             }
             "final" => {
                 let (start, records) = rest.split_once('=').unwrap();
@@ -171,7 +173,7 @@ mod told {
                 let records = (start..).zip(numbers.map(|text| record(number(text)))).collect();
                 Event::Final { partition, start, records }
             }
-            _ => panic!("no such word: {what}"),
+            _ => panic!("no such word: {kind}"),
         }
     }
 
@@ -186,20 +188,20 @@ mod told {
     }
 
     /// Judges a history that keeps the property, and one that breaks it.
-    pub(super) fn check(judge: fn(&History) -> Verdict, good: &str, bad: &str) {
-        let verdict = judge(&history(good));
-        assert!(verdict.evaluated > 0, "nothing to judge in: {good}");
-        assert_eq!(verdict.broken, [""; 0], "in: {good}");
-        let verdict = judge(&history(bad));
-        assert!(!verdict.broken.is_empty(), "not caught in: {bad}");
+    pub(super) fn assert_detects(property: fn(&History) -> CheckResult, good: &str, bad: &str) {
+        let result = property(&history(good));
+        assert!(result.evaluated > 0, "nothing to judge in: {good}");
+        assert_eq!(result.violations, [""; 0], "in: {good}");
+        let result = property(&history(bad));
+        assert!(!result.violations.is_empty(), "not caught in: {bad}");
     }
 
     #[test]
-    fn every_check_is_named_once_and_judges_nothing_in_an_empty_history() {
+    fn check_names_are_unique_and_an_empty_history_evaluates_nothing() {
         let names: Vec<&str> = super::ALL.iter().map(|check| check.name).collect();
-        assert!(names.is_sorted_by(|one, two| one < two));
+        assert!(names.is_sorted_by(|a, b| a < b));
         for check in super::ALL {
-            assert_eq!((check.judge)(&History::new()), Verdict::default(), "{}", check.name);
+            assert_eq!((check.run)(&History::new()), CheckResult::default(), "{}", check.name);
         }
     }
 }

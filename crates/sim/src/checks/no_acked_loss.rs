@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 
 use crate::history::{Event, History};
 
-use super::Verdict;
+use super::CheckResult;
 
-pub(super) fn judge(history: &History) -> Verdict {
-    let mut verdict = Verdict::default();
-    let lossy = history.lossy();
+pub(super) fn check(history: &History) -> CheckResult {
+    let mut result = CheckResult::default();
+    let lossy = history.lossy_topics();
     let logs: BTreeMap<_, _> = history
         .final_logs()
         .into_iter()
@@ -28,32 +28,32 @@ pub(super) fn judge(history: &History) -> Verdict {
         if offset < start {
             continue;
         }
-        let found = records.get(offset);
-        verdict.judge(found == Some(record), || {
-            let found = found.map_or("nothing".to_owned(), ToString::to_string);
-            format!("{partition}@{offset}: {record} was acknowledged, {found} is there")
+        let actual = records.get(offset);
+        result.expect(actual == Some(record), || {
+            let actual = actual.map_or("nothing".to_owned(), ToString::to_string);
+            format!("{partition}@{offset}: {record} was acknowledged, {actual} is there")
         });
     }
-    verdict
+    result
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::told::check;
-    use super::judge;
+    use super::super::test_support::assert_detects;
+    use super::check;
 
     #[test]
-    fn an_acknowledged_record_that_is_gone_is_caught() {
-        check(judge, "acked:1@0 acked:2@1 final:0=1,2,3", "acked:1@0 acked:2@1 final:0=1");
+    fn missing_acknowledged_record_is_caught() {
+        assert_detects(check, "acked:1@0 acked:2@1 final:0=1,2,3", "acked:1@0 acked:2@1 final:0=1");
     }
 
     #[test]
     fn an_acknowledged_record_that_moved_is_caught() {
-        check(judge, "acked:1@5 final:5=1", "acked:1@5 acked:2@6 final:5=2,1");
+        assert_detects(check, "acked:1@5 final:5=1", "acked:1@5 acked:2@6 final:5=2,1");
     }
 
     #[test]
-    fn what_retention_removed_is_not_lost() {
-        check(judge, "acked:1@0 acked:2@1 final:1=2", "acked:2@1 final:1=");
+    fn records_deleted_by_retention_are_not_lost() {
+        assert_detects(check, "acked:1@0 acked:2@1 final:1=2", "acked:2@1 final:1=");
     }
 }

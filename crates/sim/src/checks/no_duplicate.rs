@@ -4,38 +4,38 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::history::{Event, History};
 
-use super::Verdict;
+use super::CheckResult;
 
-pub(super) fn judge(history: &History) -> Verdict {
-    let mut verdict = Verdict::default();
-    let mut once = BTreeSet::new();
+pub(super) fn check(history: &History) -> CheckResult {
+    let mut result = CheckResult::default();
+    let mut idempotent = BTreeSet::new();
     for (_, event) in history.events() {
         if let Event::Sent { partition, record, idempotent: true } = event {
-            once.insert((partition, *record));
+            idempotent.insert((partition, *record));
         }
     }
     for (partition, log) in history.final_logs() {
-        let mut first = BTreeMap::new();
+        let mut offsets = BTreeMap::new();
         for (offset, record) in log.records {
-            if once.contains(&(partition, *record)) {
-                let earlier = first.insert(record, *offset);
-                verdict.judge(earlier.is_none(), || {
+            if idempotent.contains(&(partition, *record)) {
+                let earlier = offsets.insert(record, *offset);
+                result.expect(earlier.is_none(), || {
                     let earlier = earlier.unwrap_or(-1);
                     format!("{partition}: {record} is at {earlier} and at {offset}")
                 });
             }
         }
     }
-    verdict
+    result
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::told::check;
-    use super::judge;
+    use super::super::test_support::assert_detects;
+    use super::check;
 
     #[test]
-    fn a_record_that_is_there_twice_is_caught() {
-        check(judge, "sent:1 sent:2 final:0=1,2", "sent:1 sent:2 final:0=1,2,1");
+    fn duplicate_record_is_caught() {
+        assert_detects(check, "sent:1 sent:2 final:0=1,2", "sent:1 sent:2 final:0=1,2,1");
     }
 }

@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 
 use crate::history::{Event, History};
 
-use super::Verdict;
+use super::CheckResult;
 
-pub(super) fn judge(history: &History) -> Verdict {
-    let mut verdict = Verdict::default();
+pub(super) fn check(history: &History) -> CheckResult {
+    let mut result = CheckResult::default();
     let mut sent = BTreeSet::new();
     for (_, event) in history.events() {
         match event {
@@ -16,56 +16,56 @@ pub(super) fn judge(history: &History) -> Verdict {
                 sent.insert((partition, *record));
             }
             Event::Read { partition, offset, record } => {
-                verdict.judge(sent.contains(&(partition, *record)), || {
+                result.expect(sent.contains(&(partition, *record)), || {
                     format!("{partition}@{offset}: {record} was read, and nobody had sent it")
                 });
             }
             Event::Final { partition, records, .. } => {
                 for (offset, record) in records {
-                    verdict.judge(sent.contains(&(partition, *record)), || {
+                    result.expect(sent.contains(&(partition, *record)), || {
                         format!("{partition}@{offset}: {record} is there, and nobody had sent it")
                     });
                 }
             }
             Event::Acked { .. }
             | Event::Watermark { .. }
-            | Event::CommitAsked { .. }
+            | Event::CommitRequested { .. }
             | Event::CommitAcked { .. }
-            | Event::CommitRefused { .. }
-            | Event::PositionRead { .. }
+            | Event::CommitRejected { .. }
+            | Event::OffsetFetched { .. }
             | Event::Assigned { .. }
-            | Event::Damaged { .. }
+            | Event::CorruptRead { .. }
             | Event::Lossy { .. }
-            | Event::Stored { .. }
+            | Event::BucketState { .. }
             | Event::PowerLost { .. }
-            | Event::Wanted { .. }
+            | Event::ProduceTarget { .. }
             | Event::Recovery(_)
             | Event::Transaction(_)
-            | Event::Holds(_)
+            | Event::GroupOwnership(_)
             | Event::GroupsEnd(_)
             | Event::Job(..)
             | Event::Healed
-            | Event::Placed { .. }
-            | Event::LeftBehind { .. }
-            | Event::Copy { .. } => {}
+            | Event::ReplicaState { .. }
+            | Event::MaintenanceLeftovers { .. }
+            | Event::ReplicaLog { .. } => {}
         }
     }
-    verdict
+    result
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::told::check;
-    use super::judge;
+    use super::super::test_support::assert_detects;
+    use super::check;
 
     #[test]
-    fn a_record_that_nobody_sent_is_caught() {
-        check(judge, "sent:1 read:1@0 final:0=1", "sent:1 read:2@0");
-        check(judge, "sent:1 final:0=1", "sent:1 final:0=1,2");
+    fn record_that_was_never_sent_is_caught() {
+        assert_detects(check, "sent:1 read:1@0 final:0=1", "sent:1 read:2@0");
+        assert_detects(check, "sent:1 final:0=1", "sent:1 final:0=1,2");
     }
 
     #[test]
     fn a_record_that_is_read_before_it_is_sent_is_caught() {
-        check(judge, "sent:1 read:1@0", "read:1@0 sent:1");
+        assert_detects(check, "sent:1 read:1@0", "read:1@0 sent:1");
     }
 }

@@ -3,29 +3,29 @@
 
 use crate::history::History;
 
-use super::Verdict;
+use super::CheckResult;
 
-pub(super) fn judge(history: &History) -> Verdict {
-    let mut verdict = Verdict::default();
+pub(super) fn check(history: &History) -> CheckResult {
+    let mut result = CheckResult::default();
     for (partition, log) in history.final_logs() {
         for (expected, (offset, _)) in (log.start..).zip(log.records) {
-            verdict.judge(*offset == expected, || {
+            result.expect(*offset == expected, || {
                 format!("{partition}: offset {offset} is where {expected} should be")
             });
         }
     }
-    verdict
+    result
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::told::{history, partition, record};
-    use super::judge;
+    use super::super::test_support::{history, partition, record};
+    use super::check;
     use crate::history::{Event, History};
 
     #[test]
     fn a_log_that_starts_late_is_dense() {
-        assert_eq!(judge(&history("final:3=1,2,3")).broken, [""; 0]);
+        assert_eq!(check(&history("final:3=1,2,3")).violations, [""; 0]);
     }
 
     #[test]
@@ -34,7 +34,7 @@ mod tests {
             let records = offsets.into_iter().zip([record(1), record(2)]).collect();
             let mut history = History::new();
             history.record(Event::Final { partition: partition(), start: 0, records });
-            assert!(!judge(&history).broken.is_empty(), "{offsets:?}");
+            assert!(!check(&history).violations.is_empty(), "{offsets:?}");
         }
     }
 }

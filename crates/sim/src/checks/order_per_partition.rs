@@ -4,31 +4,31 @@ use std::collections::BTreeMap;
 
 use crate::history::History;
 
-use super::Verdict;
+use super::CheckResult;
 
-pub(super) fn judge(history: &History) -> Verdict {
-    let mut verdict = Verdict::default();
+pub(super) fn check(history: &History) -> CheckResult {
+    let mut result = CheckResult::default();
     for (partition, log) in history.final_logs() {
         let mut last = BTreeMap::new();
         for (offset, record) in log.records {
-            if let Some(before) = last.insert(record.producer, record.sequence) {
+            if let Some(previous) = last.insert(record.producer, record.sequence) {
                 // Equal is a duplicate, which is another property.
-                verdict.judge(before <= record.sequence, || {
-                    format!("{partition}@{offset}: {record} comes after number {before}")
+                result.expect(previous <= record.sequence, || {
+                    format!("{partition}@{offset}: {record} comes after number {previous}")
                 });
             }
         }
     }
-    verdict
+    result
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::told::check;
-    use super::judge;
+    use super::super::test_support::assert_detects;
+    use super::check;
 
     #[test]
-    fn two_records_that_swapped_places_are_caught() {
-        check(judge, "final:0=1,101,2,102", "final:0=2,101,1,102");
+    fn reordered_records_are_caught() {
+        assert_detects(check, "final:0=1,101,2,102", "final:0=2,101,1,102");
     }
 }

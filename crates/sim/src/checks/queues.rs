@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Check, Verdict};
+use super::{Check, CheckResult};
 use crate::history::{Event, History, Moment};
 
 /// The group's `share.delivery.count.limit`.
@@ -38,9 +38,9 @@ pub enum JobEvent {
 
 /// All properties of queues. The run also fails if the queue cannot be drained.
 pub const ALL: [Check; 3] = [
-    Check { name: "delivery_limit", judge: delivery_limit },
-    Check { name: "no_lost_job", judge: no_lost_job },
-    Check { name: "no_redelivery", judge: no_redelivery },
+    Check { name: "delivery_limit", run: delivery_limit },
+    Check { name: "no_lost_job", run: no_lost_job },
+    Check { name: "no_redelivery", run: no_redelivery },
 ];
 
 fn events(history: &History) -> impl Iterator<Item = (Moment, Job, JobEvent)> {
@@ -50,56 +50,58 @@ fn events(history: &History) -> impl Iterator<Item = (Moment, Job, JobEvent)> {
     })
 }
 
-fn delivery_limit(history: &History) -> Verdict {
-    let mut verdict = Verdict::default();
+fn delivery_limit(history: &History) -> CheckResult {
+    let mut result = CheckResult::default();
     for (_, job, event) in events(history) {
         if let JobEvent::Delivered(_, count) = event {
-            verdict.judge((1..=DELIVERY_LIMIT).contains(&count), || {
+            result.expect((1..=DELIVERY_LIMIT).contains(&count), || {
                 format!("attempt {count} of {job:?}")
             });
         }
     }
-    verdict
+    result
 }
 
 /// Jobs that were delivered more than once. A late acknowledgement of one is confirmed, but has no effect.
-fn contested(history: &History) -> BTreeSet<Job> {
+fn redelivered(history: &History) -> BTreeSet<Job> {
     let mut seen = BTreeSet::new();
     let delivered = events(history).filter(|it| matches!(it.2, JobEvent::Delivered(..)));
     delivered.map(|it| it.1).filter(|job| !seen.insert(*job)).collect()
 }
 
 /// Every job is accepted or dead-lettered, and every rejected job is dead-lettered.
-fn no_lost_job(history: &History) -> Verdict {
+fn no_lost_job(history: &History) -> CheckResult {
     let jobs = |kind| -> BTreeSet<_> {
         events(history).filter(|it| it.2 == kind).map(|it| it.1).collect()
     };
-    let accepted = &jobs(JobEvent::Accepting) - &(&jobs(JobEvent::Rejected) - &contested(history));
-    let (mut verdict, done) = (Verdict::default(), &accepted | &jobs(JobEvent::DeadLetter));
+    let accepted =
+        &jobs(JobEvent::Accepting) - &(&jobs(JobEvent::Rejected) - &redelivered(history));
+    let (mut result, done) = (CheckResult::default(), &accepted | &jobs(JobEvent::DeadLetter));
     for job in jobs(JobEvent::Produced) {
-        verdict.judge(done.contains(&job), || format!("{job:?} is lost"));
+        result.expect(done.contains(&job), || format!("{job:?} is lost"));
     }
-    verdict
+    result
 }
 
 /// A confirmed accept or reject is final.
-fn no_redelivery(history: &History) -> Verdict {
-    let (mut verdict, mut settled) = (Verdict::default(), BTreeMap::new());
-    let contested = contested(history);
+fn no_redelivery(history: &History) -> CheckResult {
+    let (mut result, mut settled) = (CheckResult::default(), BTreeMap::new());
+    let redelivered = redelivered(history);
     for (moment, job, event) in events(history) {
         let earlier: Option<(Moment, JobEvent)> = settled.get(&job).copied();
         let holds = match event {
             JobEvent::Accepted | JobEvent::Rejected => {
                 settled.entry(job).or_insert((moment, event));
-                earlier.is_none() || contested.contains(&job)
+                earlier.is_none() || redelivered.contains(&job)
             }
             JobEvent::Delivered(fetched, _) => earlier.is_none_or(|(at, _)| fetched <= at),
             JobEvent::DeadLetter => {
-                earlier.is_none_or(|(_, how)| how == JobEvent::Rejected) || contested.contains(&job)
+                earlier.is_none_or(|(_, outcome)| outcome == JobEvent::Rejected)
+                    || redelivered.contains(&job)
             }
             JobEvent::Produced | JobEvent::Accepting => continue,
         };
-        verdict.judge(holds, || format!("{job:?}: {event:?} after {earlier:?}"));
+        result.expect(holds, || format!("{job:?}: {event:?} after {earlier:?}"));
     }
-    verdict
+    result
 }

@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 
 use crate::history::{Event, History, Partition, RecordId};
 
-use super::Verdict;
+use super::CheckResult;
 
-pub(super) fn judge(history: &History) -> Verdict {
-    let mut verdict = Verdict::default();
+pub(super) fn check(history: &History) -> CheckResult {
+    let mut result = CheckResult::default();
     let mut seen: BTreeMap<(&Partition, i64), RecordId> = BTreeMap::new();
-    let lossy = history.lossy();
+    let lossy = history.lossy_topics();
     for (_, event) in history.events() {
         match event {
             Event::Acked { partition, .. }
@@ -19,71 +19,72 @@ pub(super) fn judge(history: &History) -> Verdict {
                 if lossy.contains(partition.topic.as_str()) => {}
             Event::Acked { partition, record, offset, .. }
             | Event::Read { partition, offset, record } => {
-                agree(&mut verdict, &mut seen, partition, *offset, *record);
+                check_same_record(&mut result, &mut seen, partition, *offset, *record);
             }
             Event::Final { partition, start, records } => {
                 for (offset, record) in records {
-                    agree(&mut verdict, &mut seen, partition, *offset, *record);
+                    check_same_record(&mut result, &mut seen, partition, *offset, *record);
                 }
                 let end = records.last().map_or(*start, |(offset, _)| offset + 1);
                 let beyond = seen.range((partition, end)..=(partition, i64::MAX)).next();
-                verdict.judge(beyond.is_none(), || {
+                result.expect(beyond.is_none(), || {
                     format!("{partition}: ends at {end}, but this was seen: {beyond:?}")
                 });
             }
-            Event::Wanted { .. }
+            Event::ProduceTarget { .. }
             | Event::Sent { .. }
             | Event::Watermark { .. }
-            | Event::CommitAsked { .. }
+            | Event::CommitRequested { .. }
             | Event::CommitAcked { .. }
-            | Event::CommitRefused { .. }
-            | Event::PositionRead { .. }
+            | Event::CommitRejected { .. }
+            | Event::OffsetFetched { .. }
             | Event::Assigned { .. }
-            | Event::Damaged { .. }
+            | Event::CorruptRead { .. }
             | Event::Lossy { .. }
-            | Event::Stored { .. }
+            | Event::BucketState { .. }
             | Event::PowerLost { .. }
             | Event::Recovery(_)
             | Event::Transaction(_)
-            | Event::Holds(_)
+            | Event::GroupOwnership(_)
             | Event::GroupsEnd(_)
             | Event::Job(..)
             | Event::Healed
-            | Event::Placed { .. }
-            | Event::LeftBehind { .. }
-            | Event::Copy { .. } => {}
+            | Event::ReplicaState { .. }
+            | Event::MaintenanceLeftovers { .. }
+            | Event::ReplicaLog { .. } => {}
         }
     }
-    verdict
+    result
 }
 
-fn agree<'a>(
-    verdict: &mut Verdict,
+fn check_same_record<'a>(
+    result: &mut CheckResult,
     seen: &mut BTreeMap<(&'a Partition, i64), RecordId>,
     partition: &'a Partition,
     offset: i64,
     record: RecordId,
 ) {
-    if let Some(before) = seen.insert((partition, offset), record) {
-        verdict
-            .judge(before == record, || format!("{partition}@{offset}: was {before}, is {record}"));
+    if let Some(previous) = seen.insert((partition, offset), record) {
+        result.expect(previous == record, || {
+            format!("{partition}@{offset}: was {previous}, is {record}")
+        });
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::told::check;
-    use super::judge;
+    use super::super::test_support::assert_detects;
+    use super::check;
 
     #[test]
     fn an_offset_that_changes_its_record_is_caught() {
-        check(judge, "read:1@0 read:1@0 final:0=1", "read:1@0 read:2@0");
-        check(judge, "acked:1@0 read:1@0", "acked:1@0 read:2@0");
-        check(judge, "acked:1@0 acked:2@1 final:0=1,2", "acked:1@0 acked:2@0");
+        assert_detects(check, "read:1@0 read:1@0 final:0=1", "read:1@0 read:2@0");
+        assert_detects(check, "acked:1@0 read:1@0", "acked:1@0 read:2@0");
+        assert_detects(check, "acked:1@0 acked:2@1 final:0=1,2", "acked:1@0 acked:2@0");
     }
 
     #[test]
-    fn a_record_that_was_read_and_went_away_is_caught() {
-        check(judge, "read:1@0 final:0=1,2", "read:1@0 read:2@1 final:0=1");
+    fn consumed_record_that_disappears_is_caught() {
+        assert_detects(check, "read:1@0 final:0=1,2", "read:1@0 read:2@1 final:0=1");
     }
 }

@@ -2,29 +2,29 @@
 
 use crate::history::{Event, History};
 
-use super::Verdict;
+use super::CheckResult;
 
-pub(super) fn judge(history: &History) -> Verdict {
-    let mut verdict = Verdict::default();
+pub(super) fn check(history: &History) -> CheckResult {
+    let mut result = CheckResult::default();
     for (_, event) in history.events() {
         match event {
-            Event::Damaged { partition, why } => {
-                verdict.judge(false, || format!("{partition}: {why}"));
+            Event::CorruptRead { partition, reason } => {
+                result.expect(false, || format!("{partition}: {reason}"));
             }
-            Event::Read { .. } => verdict.judge(true, String::new),
+            Event::Read { .. } => result.expect(true, String::new),
             _ => {}
         }
     }
-    verdict
+    result
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::told::check;
-    use super::judge;
+    use super::super::test_support::assert_detects;
+    use super::check;
 
     #[test]
-    fn bytes_that_are_no_records_are_caught() {
-        check(judge, "read:1@0", "read:1@0 damaged:crc");
+    fn corrupt_read_is_caught() {
+        assert_detects(check, "read:1@0", "read:1@0 damaged:crc");
     }
 }

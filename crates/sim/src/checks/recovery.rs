@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{Check, Verdict};
+use super::{Check, CheckResult};
 use crate::history::{Event, History, RecordId};
 
 /// The consumers that must read every record that the logs keep.
@@ -16,12 +16,12 @@ pub enum RecoveryEvent {
         /// The records on the disks that took part.
         available: BTreeSet<RecordId>,
         /// The records of its log afterwards.
-        kept: BTreeSet<RecordId>,
+        surviving: BTreeSet<RecordId>,
     },
     /// One of [`READERS`] received a record.
     Read(&'static str, RecordId),
     /// The records of all logs at the end.
-    Kept(BTreeSet<RecordId>),
+    FinalRecords(BTreeSet<RecordId>),
     /// A job was written just after all waiting workers had disconnected.
     Job {
         /// Whether a new worker received it.
@@ -31,9 +31,9 @@ pub enum RecoveryEvent {
 
 /// All properties of recoveries. The run also fails if a partition stays unavailable.
 pub const ALL: [Check; 3] = [
-    Check { name: "best_log_elected", judge: best_log_elected },
-    Check { name: "no_skipped_record", judge: no_skipped_record },
-    Check { name: "no_undelivered_job", judge: no_undelivered_job },
+    Check { name: "best_log_elected", run: best_log_elected },
+    Check { name: "no_skipped_record", run: no_skipped_record },
+    Check { name: "no_undelivered_job", run: no_undelivered_job },
 ];
 
 fn events(history: &History) -> impl Iterator<Item = &RecoveryEvent> {
@@ -44,34 +44,34 @@ fn events(history: &History) -> impl Iterator<Item = &RecoveryEvent> {
 }
 
 /// An election keeps every acknowledged record that an available replica has.
-fn best_log_elected(history: &History) -> Verdict {
+fn best_log_elected(history: &History) -> CheckResult {
     let acked = history.events().filter_map(|(_, event)| match event {
         Event::Acked { record, .. } => Some(*record),
         _ => None,
     });
-    let (acked, mut verdict) = (acked.collect(), Verdict::default());
+    let (acked, mut result) = (acked.collect(), CheckResult::default());
     for event in events(history) {
-        if let RecoveryEvent::Elected { available, kept } = event {
-            let lost = &(available & &acked) - kept;
-            verdict.judge(lost.is_empty(), || {
+        if let RecoveryEvent::Elected { available, surviving } = event {
+            let lost = &(available & &acked) - surviving;
+            result.expect(lost.is_empty(), || {
                 format!("{} records were lost without need, such as {:?}", lost.len(), lost.first())
             });
         }
     }
-    verdict
+    result
 }
 
 /// Every reader receives every record that the logs keep, including those that reuse an offset.
-fn no_skipped_record(history: &History) -> Verdict {
-    let (mut read, mut verdict) = (BTreeSet::new(), Verdict::default());
+fn no_skipped_record(history: &History) -> CheckResult {
+    let (mut read, mut result) = (BTreeSet::new(), CheckResult::default());
     for event in events(history) {
         match event {
             RecoveryEvent::Read(reader, record) => _ = read.insert((*reader, *record)),
-            RecoveryEvent::Kept(records) => {
+            RecoveryEvent::FinalRecords(records) => {
                 for reader in READERS {
                     let skipped: Vec<_> =
                         records.iter().filter(|it| !read.contains(&(reader, **it))).collect();
-                    verdict.judge(skipped.is_empty(), || {
+                    result.expect(skipped.is_empty(), || {
                         format!(
                             "the {reader} skipped {} records from {}",
                             skipped.len(),
@@ -83,17 +83,17 @@ fn no_skipped_record(history: &History) -> Verdict {
             RecoveryEvent::Elected { .. } | RecoveryEvent::Job { .. } => {}
         }
     }
-    verdict
+    result
 }
 
 /// Workers that have gone use up no delivery attempts.
-fn no_undelivered_job(history: &History) -> Verdict {
-    let mut verdict = Verdict::default();
+fn no_undelivered_job(history: &History) -> CheckResult {
+    let mut result = CheckResult::default();
     for event in events(history) {
         if let RecoveryEvent::Job { is_delivered } = event {
-            verdict
-                .judge(*is_delivered, || "a job was discarded that no worker received".to_owned());
+            result
+                .expect(*is_delivered, || "a job was discarded that no worker received".to_owned());
         }
     }
-    verdict
+    result
 }

@@ -5,33 +5,37 @@ use std::collections::BTreeMap;
 
 use crate::history::{Event, History};
 
-use super::Verdict;
+use super::CheckResult;
 
-pub(super) fn judge(history: &History) -> Verdict {
-    let mut verdict = Verdict::default();
+pub(super) fn check(history: &History) -> CheckResult {
+    let mut result = CheckResult::default();
     let mut first = BTreeMap::new();
     for (_, event) in history.events() {
-        let Event::Copy { partition, broker, log } = event else { continue };
-        let (one, expected) = *first.entry(partition).or_insert((broker, log));
-        verdict.judge(expected == log, || {
-            let same = expected.iter().zip(log).take_while(|(one, other)| one == other).count();
-            let (here, there) = (log.len(), expected.len());
+        let Event::ReplicaLog { partition, broker, log } = event else { continue };
+        let (reference, expected) = *first.entry(partition).or_insert((broker, log));
+        result.expect(expected == log, || {
+            let common_prefix = expected.iter().zip(log).take_while(|(reference, other)| reference == other).count();
+            let (len, expected_len) = (log.len(), expected.len());
             format!(
-                "{partition}: broker {broker} has {here} bytes, broker {one} {there}; the first {same} agree"
+                "{partition}: broker {broker} has {len} bytes, broker {reference} {expected_len}; the first {common_prefix} agree"
             )
         });
     }
-    verdict
+    result
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::told::check;
-    use super::judge;
+    use super::super::test_support::assert_detects;
+    use super::check;
 
     #[test]
-    fn a_replica_with_other_bytes_is_caught() {
-        check(judge, "copy:0=abc copy:1=abc copy:2=abc", "copy:0=abc copy:1=abc copy:2=abd");
-        check(judge, "copy:0=abc copy:1=abc", "copy:0=abc copy:1=ab");
+    fn diverged_replica_is_caught() {
+        assert_detects(
+            check,
+            "copy:0=abc copy:1=abc copy:2=abc",
+            "copy:0=abc copy:1=abc copy:2=abd",
+        );
+        assert_detects(check, "copy:0=abc copy:1=abc", "copy:0=abc copy:1=ab");
     }
 }

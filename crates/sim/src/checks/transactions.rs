@@ -2,17 +2,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Check, Verdict};
+use super::{Check, CheckResult};
 use crate::history::{Event, History};
 use crate::txn_history::{BATCH, COMPACTED, Txn, TxnEvent, all_workers_commit};
 
 /// All properties of transactions.
 pub const ALL: [Check; 5] = [
-    Check { name: "atomicity", judge: atomicity },
-    Check { name: "every_transaction_ends", judge: every_transaction_ends },
-    Check { name: "fencing", judge: fencing },
-    Check { name: "no_aborted_read", judge: no_aborted_read },
-    Check { name: "offsets_with_output", judge: offsets_with_output },
+    Check { name: "atomicity", run: atomicity },
+    Check { name: "every_transaction_ends", run: every_transaction_ends },
+    Check { name: "fencing", run: fencing },
+    Check { name: "no_aborted_read", run: no_aborted_read },
+    Check { name: "offsets_with_output", run: offsets_with_output },
 ];
 
 fn events(history: &History) -> impl Iterator<Item = &TxnEvent> {
@@ -38,40 +38,41 @@ fn committed(history: &History) -> BTreeSet<Txn> {
 
 /// Every output has all records of every committed transaction once, and a consumer that followed it skipped none.
 /// The compacted output has the last committed value of each key.
-fn atomicity(history: &History) -> Verdict {
-    let (mut verdict, committed) = (Verdict::default(), committed(history));
+fn atomicity(history: &History) -> CheckResult {
+    let (mut result, committed) = (CheckResult::default(), committed(history));
     for event in events(history) {
         let TxnEvent::Final(output, records) = event else { continue };
         if *output == COMPACTED {
-            let found: BTreeMap<_, _> = records.iter().map(|txn| (txn.key(), txn)).collect();
+            let actual: BTreeMap<_, _> = records.iter().map(|txn| (txn.key(), txn)).collect();
             let expected: BTreeMap<_, _> = committed.iter().map(|txn| (txn.key(), txn)).collect();
             for (key, txn) in expected {
-                let found = found.get(&key);
-                verdict.judge(found == Some(&txn), || format!("the key of {txn:?} has {found:?}"));
+                let actual = actual.get(&key);
+                result
+                    .expect(actual == Some(&txn), || format!("the key of {txn:?} has {actual:?}"));
             }
             continue;
         }
         for txn in &committed {
             let count = records.iter().filter(|it| *it == txn).count();
-            verdict.judge(count == BATCH, || {
+            result.expect(count == BATCH, || {
                 format!("output {output} has {count} records of {txn:?}")
             });
         }
-        let followed = events(history).filter_map(|event| match event {
+        let consumed = events(history).filter_map(|event| match event {
             TxnEvent::Read(from, txn) if from == output => Some(txn),
             _ => None,
         });
-        let difference = followed.zip(records).find(|(read, stored)| read != stored);
-        verdict.judge(difference.is_none(), || {
+        let difference = consumed.zip(records).find(|(read, stored)| read != stored);
+        result.expect(difference.is_none(), || {
             format!("output {output} was read differently: {difference:?}")
         });
     }
-    verdict
+    result
 }
 
 /// `read_committed` returns only records of transactions that commit, and only after that was requested.
-fn no_aborted_read(history: &History) -> Verdict {
-    let (mut verdict, committed) = (Verdict::default(), committed(history));
+fn no_aborted_read(history: &History) -> CheckResult {
+    let (mut result, committed) = (CheckResult::default(), committed(history));
     let mut requested = BTreeSet::new();
     for event in events(history) {
         let (output, records) = match event {
@@ -84,48 +85,48 @@ fn no_aborted_read(history: &History) -> Verdict {
             _ => continue,
         };
         for txn in records {
-            let holds = requested.contains(txn) && committed.contains(txn);
-            verdict.judge(holds, || format!("{txn:?} was read from output {output}"));
+            let is_committed = requested.contains(txn) && committed.contains(txn);
+            result.expect(is_committed, || format!("{txn:?} was read from output {output}"));
         }
     }
-    verdict
+    result
 }
 
 /// Each input below a worker's committed offset was processed exactly once, and no other.
-fn offsets_with_output(history: &History) -> Verdict {
-    let (mut verdict, committed) = (Verdict::default(), committed(history));
+fn offsets_with_output(history: &History) -> CheckResult {
+    let (mut result, committed) = (CheckResult::default(), committed(history));
     for event in events(history) {
         let TxnEvent::FinalOffset(worker, offset) = event else { continue };
-        let own = committed.iter().filter(|txn| txn.worker == *worker);
-        let inputs: Vec<i64> = own.map(|txn| txn.input.into()).collect();
-        verdict.judge(inputs.iter().copied().eq(0..*offset), || {
+        let worker_txns = committed.iter().filter(|txn| txn.worker == *worker);
+        let inputs: Vec<i64> = worker_txns.map(|txn| txn.input.into()).collect();
+        result.expect(inputs.iter().copied().eq(0..*offset), || {
             format!("worker {worker} is at offset {offset}, but processed {inputs:?}")
         });
     }
-    verdict
+    result
 }
 
 /// A replaced producer can neither write nor commit.
-fn fencing(history: &History) -> Verdict {
-    let mut verdict = Verdict::default();
+fn fencing(history: &History) -> CheckResult {
+    let mut result = CheckResult::default();
     for event in events(history) {
         if let TxnEvent::Zombie(txn, is_accepted) = event {
-            verdict
-                .judge(!is_accepted, || format!("the replaced producer of {txn:?} was accepted"));
+            result
+                .expect(!is_accepted, || format!("the replaced producer of {txn:?} was accepted"));
         }
     }
-    verdict
+    result
 }
 
 /// After the faults, workers commit again, and no transaction stays open in a partition or a coordinator.
-fn every_transaction_ends(history: &History) -> Verdict {
-    let mut verdict = Verdict::default();
+fn every_transaction_ends(history: &History) -> CheckResult {
+    let mut result = CheckResult::default();
     for event in events(history) {
         let TxnEvent::LeftOpen(open) = event else { continue };
-        verdict.judge(open.is_empty(), || open.join("; "));
+        result.expect(open.is_empty(), || open.join("; "));
         let healed =
             history.events().map(|(_, event)| event).skip_while(|it| **it != Event::Healed);
-        verdict.judge(all_workers_commit(healed), || "a worker never committed again".to_owned());
+        result.expect(all_workers_commit(healed), || "a worker never committed again".to_owned());
     }
-    verdict
+    result
 }

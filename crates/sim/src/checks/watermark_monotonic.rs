@@ -4,50 +4,50 @@ use std::collections::BTreeMap;
 
 use crate::history::{Event, History, Moment, Partition};
 
-use super::Verdict;
+use super::CheckResult;
 
-pub(super) fn judge(history: &History) -> Verdict {
-    let mut verdict = Verdict::default();
-    let lossy = history.lossy();
+pub(super) fn check(history: &History) -> CheckResult {
+    let mut result = CheckResult::default();
+    let lossy = history.lossy_topics();
     // Per partition: when somebody was told the highest watermark so far, rising in both.
-    let mut told: BTreeMap<&Partition, Vec<(Moment, i64)>> = BTreeMap::new();
-    for (at, event) in history.events() {
-        let Event::Watermark { partition, asked, offset } = event else { continue };
+    let mut observed: BTreeMap<&Partition, Vec<(Moment, i64)>> = BTreeMap::new();
+    for (moment, event) in history.events() {
+        let Event::Watermark { partition, requested_at, offset } = event else { continue };
         if lossy.contains(partition.topic.as_str()) {
             continue;
         }
-        let highest = told.entry(partition).or_default();
-        let before = highest.partition_point(|(told, _)| told < asked);
-        let known = before.checked_sub(1).map(|last| highest[last].1);
-        verdict.judge(known.is_none_or(|known| known <= *offset), || {
-            let known = known.unwrap_or(-1);
-            format!("{partition}: the high watermark was {known}, and {offset} later")
+        let highest = observed.entry(partition).or_default();
+        let before = highest.partition_point(|(observed, _)| observed < requested_at);
+        let previous = before.checked_sub(1).map(|last| highest[last].1);
+        result.expect(previous.is_none_or(|previous| previous <= *offset), || {
+            let previous = previous.unwrap_or(-1);
+            format!("{partition}: the high watermark was {previous}, and {offset} later")
         });
         if highest.last().is_none_or(|(_, highest)| highest < offset) {
-            highest.push((at, *offset));
+            highest.push((moment, *offset));
         }
     }
-    verdict
+    result
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::told::{check, partition};
-    use super::judge;
+    use super::super::test_support::{assert_detects, partition};
+    use super::check;
     use crate::history::{Event, History};
 
     #[test]
-    fn a_watermark_that_falls_is_caught() {
-        check(judge, "watermark:1 watermark:1 watermark:3", "watermark:3 watermark:1");
+    fn decreasing_watermark_is_caught() {
+        assert_detects(check, "watermark:1 watermark:1 watermark:3", "watermark:3 watermark:1");
     }
 
     #[test]
-    fn answers_that_overtake_each_other_are_fine() {
+    fn concurrent_requests_may_complete_out_of_order() {
         let mut history = History::new();
-        let asked = history.now();
+        let requested_at = history.now();
         for offset in [3, 1] {
-            history.record(Event::Watermark { partition: partition(), asked, offset });
+            history.record(Event::Watermark { partition: partition(), requested_at, offset });
         }
-        assert_eq!(judge(&history).broken, [""; 0]);
+        assert_eq!(check(&history).violations, [""; 0]);
     }
 }

@@ -1,7 +1,7 @@
 //! The budget of faults: what the brokers promise to bear, and never more. A run beyond it would find
 //! nothing but what was never promised.
 
-use world::simulated::Random;
+use world::simulated::SeededRng;
 
 use super::{FaultKind, Schedule};
 
@@ -10,32 +10,35 @@ impl Schedule {
     pub fn may_lose_unflushed(&self) -> bool {
         let kinds = || self.faults.iter().map(|fault| fault.kind);
         kinds().any(|kind| kind == FaultKind::PowerLossAll)
-            || kinds().filter(|kind| kind.unproves() || *kind == FaultKind::DiskLost).count() > 1
+            || kinds()
+                .filter(|kind| kind.causes_unclean_restart() || *kind == FaultKind::DiskLost)
+                .count()
+                > 1
     }
 
     /// Only one machine's disk rots, and while it may, no other machine loses its power or its disk. Half of the
     /// clusters lose the power or the writes of one machine at most: then no topic may lose anything.
-    pub(super) fn keep_to_budget(&mut self, random: &mut Random, brokers: usize) {
-        let rot = self.faults.iter().find(|fault| fault.kind == FaultKind::Rot);
-        if let Some(strikes) = rot.map(|rot| rot.strikes) {
+    pub(super) fn apply_budget(&mut self, rng: &mut SeededRng, brokers: usize) {
+        let bit_rot = self.faults.iter().find(|fault| fault.kind == FaultKind::BitRot);
+        if let Some(target) = bit_rot.map(|bit_rot| bit_rot.target) {
             for fault in &mut self.faults {
                 if fault.kind == FaultKind::PowerLossAll {
                     fault.kind = FaultKind::KillAll;
                 }
-                let is_of_disk = matches!(fault.kind, FaultKind::Rot | FaultKind::DiskLost);
-                if is_of_disk || fault.kind.loses_the_unflushed() {
-                    fault.strikes = strikes;
+                let damages_disk = matches!(fault.kind, FaultKind::BitRot | FaultKind::DiskLost);
+                if damages_disk || fault.kind.loses_unflushed_writes() {
+                    fault.target = target;
                 }
             }
         }
-        self.leave_the_votes_where_disks_are_lost();
-        if brokers == 1 || random.chance(1, 2) {
+        self.keep_voters_if_a_disk_is_lost();
+        if brokers == 1 || rng.chance(1, 2) {
             return;
         }
         let mut has_lost = false;
         for fault in &mut self.faults {
             fault.kind = match fault.kind {
-                kind if kind.loses_the_unflushed() && std::mem::replace(&mut has_lost, true) => {
+                kind if kind.loses_unflushed_writes() && std::mem::replace(&mut has_lost, true) => {
                     FaultKind::Kill
                 }
                 FaultKind::PowerLossAll => FaultKind::KillAll,
@@ -45,11 +48,11 @@ impl Schedule {
     }
 
     /// No vote is taken where a disk is lost: until the new one votes, the others need theirs.
-    fn leave_the_votes_where_disks_are_lost(&mut self) {
+    fn keep_voters_if_a_disk_is_lost(&mut self) {
         if !self.faults.iter().any(|fault| fault.kind == FaultKind::DiskLost) {
             return;
         }
-        for fault in self.faults.iter_mut().filter(|fault| fault.kind == FaultKind::Vote) {
+        for fault in self.faults.iter_mut().filter(|fault| fault.kind == FaultKind::RemoveVoter) {
             fault.kind = FaultKind::Drain;
         }
     }
@@ -60,45 +63,46 @@ mod tests {
     use super::*;
 
     #[test]
-    fn where_one_disk_rots_no_other_machine_loses_its_power() {
-        let mut rotten = 0;
+    fn bit_rot_confines_power_and_disk_losses_to_one_machine() {
+        let mut with_bit_rot = 0;
         for seed in 0..1000 {
-            let schedule = Schedule::draw(&mut Random::new(seed, &["faults"]), 3);
-            let of = |kind| schedule.faults.iter().filter(move |fault| fault.kind == kind);
-            let Some(rot) = of(FaultKind::Rot).next() else { continue };
-            rotten += 1;
-            assert_eq!(of(FaultKind::PowerLossAll).count(), 0);
-            let mut others =
-                of(FaultKind::Rot).chain(of(FaultKind::PowerLoss)).chain(of(FaultKind::DiskLost));
-            assert!(others.all(|other| other.strikes % 3 == rot.strikes % 3));
+            let schedule = Schedule::generate(&mut SeededRng::new(seed, &["faults"]), 3);
+            let of_kind = |kind| schedule.faults.iter().filter(move |fault| fault.kind == kind);
+            let Some(bit_rot) = of_kind(FaultKind::BitRot).next() else { continue };
+            with_bit_rot += 1;
+            assert_eq!(of_kind(FaultKind::PowerLossAll).count(), 0);
+            let mut others = of_kind(FaultKind::BitRot)
+                .chain(of_kind(FaultKind::PowerLoss))
+                .chain(of_kind(FaultKind::DiskLost));
+            assert!(others.all(|other| other.target % 3 == bit_rot.target % 3));
         }
-        assert!(rotten > 100, "{rotten} of 1000");
+        assert!(with_bit_rot > 100, "{with_bit_rot} of 1000");
     }
 
     #[test]
-    fn many_clusters_lose_the_power_of_one_machine_at_most() {
+    fn many_schedules_lose_power_on_at_most_one_machine() {
         let machines = |seed| {
-            let schedule = Schedule::draw(&mut Random::new(seed, &["faults"]), 3);
+            let schedule = Schedule::generate(&mut SeededRng::new(seed, &["faults"]), 3);
             let lost = schedule.faults.iter().map(|fault| match fault.kind {
-                kind if kind.loses_the_unflushed() => 1,
+                kind if kind.loses_unflushed_writes() => 1,
                 FaultKind::PowerLossAll => 3,
                 _ => 0,
             });
             lost.sum::<usize>()
         };
-        let gentle = (0..1000).filter(|seed| machines(*seed) <= 1).count();
-        assert!((500..900).contains(&gentle), "{gentle} of 1000");
+        let at_most_one = (0..1000).filter(|seed| machines(*seed) <= 1).count();
+        assert!((500..900).contains(&at_most_one), "{at_most_one} of 1000");
         assert!((0..1000).any(|seed| machines(seed) == 1));
     }
 
     #[test]
-    fn where_a_disk_is_lost_the_others_vote() {
+    fn no_voter_is_removed_if_a_disk_is_lost() {
         let mut lost = 0;
         for seed in 0..1000 {
-            let schedule = Schedule::draw(&mut Random::new(seed, &["faults"]), 3);
+            let schedule = Schedule::generate(&mut SeededRng::new(seed, &["faults"]), 3);
             let has = |kind| schedule.faults.iter().any(|fault| fault.kind == kind);
             lost += i32::from(has(FaultKind::DiskLost));
-            assert!(!has(FaultKind::DiskLost) || !has(FaultKind::Vote), "seed {seed}");
+            assert!(!has(FaultKind::DiskLost) || !has(FaultKind::RemoveVoter), "seed {seed}");
         }
         assert!(lost > 100, "{lost} of 1000");
     }

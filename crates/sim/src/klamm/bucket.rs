@@ -5,22 +5,22 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use engine::tier::{Entry, Manifest, Mention, ObjectKind, ObjectName, topic_of};
+use engine::tier::{Manifest, ManifestEntry, ObjectKind, ObjectName, Reference, topic_of};
 use wire::record::batch::crc32c;
 use world::simulated::{HostId, Simulation};
 use world::{Bucket, World};
 
-use super::{PAUSE, Stage};
+use super::{ClientContext, RETRY_BACKOFF};
 use crate::history::Event;
 
 /// How long brokers leave alone what nothing names.
 pub(super) const GRACE_MS: &str = "60000";
 /// After so long they have removed it.
-const SWEPT: Duration = Duration::from_secs(90);
+const CLEANUP_TIME: Duration = Duration::from_secs(90);
 
 /// Settings of topics whose old segments leave the disks as soon as may be. So many segments come of a run that some
 /// become one.
-pub(super) const TOPIC: [(&str, &str); 5] = [
+pub(super) const TOPIC_SETTINGS: [(&str, &str); 5] = [
     ("remote.storage.enable", "true"),
     ("local.retention.bytes", "1"),
     ("klamm.remote.copy.max.lag.ms", "1500"),
@@ -34,52 +34,61 @@ pub fn is_used(seed: u64) -> bool {
 }
 
 /// Records what is left in the bucket although nothing names it, and what is named and not there.
-pub(super) async fn look(world: &World, stage: &Stage, simulation: &Simulation, me: HostId) {
-    simulation.sleep(SWEPT).await;
-    let bucket = simulation.bucket(me);
+pub(super) async fn audit(
+    world: &World,
+    ctx: &ClientContext,
+    simulation: &Simulation,
+    host: HostId,
+) {
+    simulation.sleep(CLEANUP_TIME).await;
+    let bucket = simulation.bucket(host);
     let keys = loop {
         match bucket.list("", None, usize::MAX).await {
             Ok(keys) => break keys,
-            Err(_) => world.clock.sleep(PAUSE).await,
+            Err(_) => world.clock.sleep(RETRY_BACKOFF).await,
         }
     };
-    let mut folders: BTreeMap<&str, Vec<ObjectName>> = BTreeMap::new();
+    let mut dirs: BTreeMap<&str, Vec<ObjectName>> = BTreeMap::new();
     // The others are about the cluster.
     for key in keys.iter().filter(|key| topic_of(key).is_some()) {
-        let (folder, name) = key.rsplit_once('/').expect("a topic's objects lie in folders");
+        let (dir, name) = key.rsplit_once('/').expect("a topic's objects lie in folders");
         let name = name.parse().expect("brokers write no others there");
-        folders.entry(folder).or_default().push(name);
+        dirs.entry(dir).or_default().push(name);
     }
-    for (folder, names) in folders {
+    for (dir, names) in dirs {
         let manifests = names.iter().filter(|name| name.kind == ObjectKind::Manifest);
         let newest = manifests.max_by_key(|name| (name.epoch, name.id));
         let manifest = match newest {
             Some(newest) => {
-                let object = bucket.get(&format!("{folder}/{newest}")).await;
-                Manifest::found(&object.expect("it was listed").bytes).expect("it is whole")
+                let object = bucket.get(&format!("{dir}/{newest}")).await;
+                Manifest::decode(&object.expect("it was listed").bytes).expect("it is whole")
             }
             None => Manifest::default(),
         };
         // One whose clock was wrong may have made it an hour from now.
         let now_ms = world.clock.wall_ms();
-        let is_unnamed = |name: &&ObjectName| {
-            let is_old = name.id.made_ms() < now_ms - 60_000;
-            Some(*name) != newest && manifest.mentions(name) == Mention::No && is_old
+        let is_orphan = |name: &&ObjectName| {
+            let is_old = name.id.created_ms() < now_ms - 60_000;
+            Some(*name) != newest
+                && manifest.reference_to(name) == Reference::Unreferenced
+                && is_old
         };
-        let unnamed = names.iter().filter(is_unnamed).map(ToString::to_string).collect();
-        let missing = missing(&*bucket, folder, &manifest).await;
-        stage.record(Event::Stored { folder: folder.to_owned(), unnamed, missing });
+        let orphans = names.iter().filter(is_orphan).map(ToString::to_string).collect();
+        let missing = find_missing(&*bucket, dir, &manifest).await;
+        ctx.record(Event::BucketState { dir: dir.to_owned(), orphans, missing });
     }
 }
 
 /// Objects that a manifest names and that are not as they were written, and offsets that it passes over.
-async fn missing(bucket: &dyn Bucket, folder: &str, manifest: &Manifest) -> Vec<String> {
+async fn find_missing(bucket: &dyn Bucket, dir: &str, manifest: &Manifest) -> Vec<String> {
     let (mut missing, mut end) = (Vec::new(), None);
-    while let Some(Entry::Segment(next)) = manifest.find_time(i64::MIN, end.unwrap_or(0)) {
+    while let Some(ManifestEntry::Segment(next)) =
+        manifest.find_by_timestamp(i64::MIN, end.unwrap_or(0))
+    {
         if let Some(end) = end.filter(|end| *end != next.base) {
             missing.push(format!("offsets {end} to {}", next.base));
         }
-        let object = bucket.get(&format!("{folder}/{}", next.name())).await;
+        let object = bucket.get(&format!("{dir}/{}", next.name())).await;
         if !object.is_ok_and(|object| crc32c(&object.bytes) == next.crc) {
             missing.push(next.name().to_string());
         }

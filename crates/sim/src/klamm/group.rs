@@ -3,29 +3,30 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use client::admin::OffsetAt;
+use client::admin::OffsetSpec;
 use client::{Admin, Error, GroupConsumer, GroupOptions};
 use wire::ErrorCode;
 use world::World;
 use world::tasks::spawn_local;
 
 use super::{
-    GROUPS, ORDERS, PAUSE, Stage, draw, draw_millis, partition, partitions, read, topic_partition,
+    ClientContext, GROUPS, ORDERS, RETRY_BACKOFF, draw, draw_millis, partition, partitions, read,
+    topic_partition,
 };
 use crate::history::{CommitId, Event};
 
 /// The longest life of a member, milliseconds.
-const LIFE_MS: u64 = 30_000;
+const MAX_MEMBER_LIFETIME_MS: u64 = 30_000;
 /// Kafka's smallest by default (`group.min.session.timeout.ms`).
 const SESSION_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// One member of each group after the other.
-pub(super) async fn work(world: World, stage: Rc<Stage>) {
+pub(super) async fn run_members(world: World, ctx: Rc<ClientContext>) {
     for group in GROUPS {
-        let (world, stage) = (world.clone(), Rc::clone(&stage));
+        let (world, ctx) = (world.clone(), Rc::clone(&ctx));
         spawn_local(async move {
             loop {
-                live(&world, &stage, group).await;
+                run_member(&world, &ctx, group).await;
                 world.clock.sleep(draw_millis(&world, "absence", 3000)).await;
             }
         });
@@ -33,38 +34,40 @@ pub(super) async fn work(world: World, stage: Rc<Stage>) {
 }
 
 /// The life of a member.
-async fn live(world: &World, stage: &Stage, group: &str) {
-    let cluster = stage.cluster(world, Duration::ZERO);
+async fn run_member(world: &World, ctx: &ClientContext, group: &str) {
+    let cluster = ctx.cluster(world, Duration::ZERO);
     let options = GroupOptions {
         session_timeout: SESSION_TIMEOUT,
         rebalance_timeout: SESSION_TIMEOUT,
         heartbeat_interval: Duration::from_secs(1),
         // Commits are asked for below, each once, so that the history tells what became of them.
         commit_interval: None,
-        start: OffsetAt::Earliest,
+        start: OffsetSpec::Earliest,
         ..GroupOptions::new(group, vec![ORDERS.to_owned()])
     };
     let mut member = GroupConsumer::new(cluster.clone(), options, read::options());
-    let until = world.clock.tick() + draw_millis(world, "life", LIFE_MS);
-    let mut known = None;
-    while world.clock.tick() < until {
+    let deadline = world.clock.tick() + draw_millis(world, "life", MAX_MEMBER_LIFETIME_MS);
+    let mut recorded_membership = None;
+    while world.clock.tick() < deadline {
         let polled = member.poll().await;
         if let Err(error) = &polled {
-            stage.damaged(error);
-            cluster.forget();
-            world.clock.sleep(PAUSE).await;
+            ctx.record_corruption(error);
+            cluster.invalidate_cache();
+            world.clock.sleep(RETRY_BACKOFF).await;
         }
         let (generation, id) = member.membership();
-        if known.as_ref() != Some(&(generation, id.clone())) && !member.positions().is_empty() {
-            known = Some((generation, id.clone()));
+        if recorded_membership.as_ref() != Some(&(generation, id.clone()))
+            && !member.positions().is_empty()
+        {
+            recorded_membership = Some((generation, id.clone()));
             let partitions =
                 member.positions().into_keys().map(|p| partition(&p.topic, p.partition)).collect();
             let (group, member) = (group.to_owned(), id);
-            stage.record(Event::Assigned { group, generation, member, partitions });
+            ctx.record(Event::Assigned { group, generation, member, partitions });
         }
-        stage.read(&polled.unwrap_or_default());
+        ctx.record_reads(&polled.unwrap_or_default());
         if draw(world, "commit", 3) == 0 {
-            commit(stage, &mut member, group).await;
+            commit(ctx, &mut member, group).await;
         }
     }
     // Some say goodbye, others are just gone.
@@ -74,19 +77,19 @@ async fn live(world: &World, stage: &Stage, group: &str) {
     }
 }
 
-async fn commit(stage: &Stage, member: &mut GroupConsumer, group: &str) {
-    let mut asked: Vec<CommitId> = Vec::new();
+async fn commit(ctx: &ClientContext, member: &mut GroupConsumer, group: &str) {
+    let mut commits: Vec<CommitId> = Vec::new();
     for (position, offset) in member.uncommitted() {
-        let commit = stage.next_commit();
+        let commit = ctx.next_commit();
         let (group, partition) = (group.to_owned(), partition(&position.topic, position.partition));
-        stage.record(Event::CommitAsked { commit, group, partition, offset });
-        asked.push(commit);
+        ctx.record(Event::CommitRequested { commit, group, partition, offset });
+        commits.push(commit);
     }
     let outcome = member.commit().await;
-    for commit in asked {
+    for commit in commits {
         match &outcome {
-            Ok(()) => stage.record(Event::CommitAcked { commit }),
-            Err(error) if is_refusal(error) => stage.record(Event::CommitRefused { commit }),
+            Ok(()) => ctx.record(Event::CommitAcked { commit }),
+            Err(error) if is_rejection(error) => ctx.record(Event::CommitRejected { commit }),
             // It may have been kept, or may be kept yet.
             Err(_) => {}
         }
@@ -94,7 +97,7 @@ async fn commit(stage: &Stage, member: &mut GroupConsumer, group: &str) {
 }
 
 /// Whether an error says that nothing was kept.
-fn is_refusal(error: &Error) -> bool {
+fn is_rejection(error: &Error) -> bool {
     error.code().is_some_and(|code| {
         matches!(
             code,
@@ -107,26 +110,30 @@ fn is_refusal(error: &Error) -> bool {
 }
 
 /// Asks for the positions of all groups, again and again.
-pub(super) async fn observe(world: World, stage: Rc<Stage>) {
-    let admin = Admin::new(stage.cluster(&world, Duration::ZERO));
+pub(super) async fn poll_offsets(world: World, ctx: Rc<ClientContext>) {
+    let admin = Admin::new(ctx.cluster(&world, Duration::ZERO));
     loop {
         world.clock.sleep(draw_millis(&world, "glance", 2000)).await;
         for group in GROUPS {
-            if positions(&admin, &stage, group).await.is_err() {
-                admin.cluster().forget();
+            if fetch_offsets(&admin, &ctx, group).await.is_err() {
+                admin.cluster().invalidate_cache();
             }
         }
     }
 }
 
 /// Asks for the positions of a group once, and records them.
-pub(super) async fn positions(admin: &Admin, stage: &Stage, group: &str) -> Result<(), Error> {
-    let asked = stage.history.borrow().now();
-    let found = admin.fetch_offsets(group).await?;
+pub(super) async fn fetch_offsets(
+    admin: &Admin,
+    ctx: &ClientContext,
+    group: &str,
+) -> Result<(), Error> {
+    let requested_at = ctx.history.borrow().now();
+    let offsets = admin.fetch_offsets(group).await?;
     for partition in partitions(ORDERS) {
-        let offset = found.get(&topic_partition(&partition)).map(|committed| committed.offset);
+        let offset = offsets.get(&topic_partition(&partition)).map(|committed| committed.offset);
         let group = group.to_owned();
-        stage.record(Event::PositionRead { group, partition, asked, offset });
+        ctx.record(Event::OffsetFetched { group, partition, requested_at, offset });
     }
     Ok(())
 }

@@ -30,15 +30,16 @@ use tokio::sync::Notify;
 use wire::ErrorCode;
 use world::World;
 use world::clock::LocalFuture;
-use world::simulated::{HostId, Random, Simulation};
+use world::simulated::{HostId, SeededRng, Simulation};
 
 use crate::checks::{self, Check};
-use crate::faults::{Fault, Struck};
+use crate::faults::{Fault, FaultCounts};
 use crate::history::{CommitId, Event, Partition, RecordId};
-use crate::storm::{SharedHistory, System};
+use crate::runner::{SharedHistory, System};
 
 mod bucket;
 mod group;
+mod maintenance;
 mod moves;
 mod produce;
 mod queues;
@@ -47,12 +48,11 @@ mod rebalance;
 mod recovery;
 mod replicas;
 mod transactions;
-mod upkeep;
 
 pub use bucket::is_used as has_bucket;
 
 /// What the names of all brokers begin with; their number follows.
-const BROKER: &str = "broker-";
+const BROKER_PREFIX: &str = "broker-";
 const PORT: u16 = 9092;
 /// Waits for the disk.
 const ORDERS: &str = "orders";
@@ -64,7 +64,7 @@ const GROUPS: [&str; 2] = ["inventory", "notification"];
 /// Shorter than most faults, so that clients ask again while they last.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 /// What a client waits after an error.
-const PAUSE: Duration = Duration::from_millis(100);
+const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 
 /// What the clients of a run do.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
@@ -89,15 +89,15 @@ pub struct Klamm {
     /// The brokers' in the order of their ids; the last is of one that comes and goes, where there are several.
     hosts: Rc<RefCell<Vec<HostId>>>,
     /// How each broker is asked to stop.
-    stops: Rc<RefCell<BTreeMap<HostId, Rc<Notify>>>>,
+    stop_signals: Rc<RefCell<BTreeMap<HostId, Rc<Notify>>>>,
     /// Whose disks fail now.
     failing: Rc<RefCell<BTreeSet<HostId>>>,
     /// Whose disks have rotted.
-    rotten: Rc<RefCell<BTreeSet<HostId>>>,
+    corrupted: Rc<RefCell<BTreeSet<HostId>>>,
     /// Whether the one that comes and goes is there, or on its way.
-    joins: Rc<Cell<bool>>,
+    is_spare_in_use: Rc<Cell<bool>>,
     /// Whether brokers restore the cluster from the bucket.
-    restores: Rc<Cell<bool>>,
+    is_restoring: Rc<Cell<bool>>,
     workload: Workload,
 }
 
@@ -107,11 +107,11 @@ impl Klamm {
         Self {
             brokers,
             hosts: Rc::default(),
-            stops: Rc::default(),
+            stop_signals: Rc::default(),
             failing: Rc::default(),
-            rotten: Rc::default(),
-            joins: Rc::default(),
-            restores: Rc::default(),
+            corrupted: Rc::default(),
+            is_spare_in_use: Rc::default(),
+            is_restoring: Rc::default(),
             workload: Workload::Records,
         }
     }
@@ -125,8 +125,8 @@ impl Klamm {
     /// The id of the broker of a host.
     fn id(&self, host: HostId) -> i32 {
         let hosts = self.hosts.borrow();
-        let at = hosts.iter().position(|other| *other == host).expect("it was built");
-        i32::try_from(at).expect("there are few")
+        let index = hosts.iter().position(|other| *other == host).expect("it was built");
+        i32::try_from(index).expect("there are few")
     }
 }
 
@@ -149,58 +149,58 @@ impl System for Klamm {
         &self,
         simulation: &Simulation,
         history: &SharedHistory,
-    ) -> Option<LocalFuture<Struck>> {
+    ) -> Option<LocalFuture<FaultCounts>> {
         let run = || recovery::run(self.clone(), simulation.clone(), Rc::clone(history));
-        (self.workload == Workload::Recovery).then(|| Box::pin(run()) as LocalFuture<Struck>)
+        (self.workload == Workload::Recovery).then(|| Box::pin(run()) as LocalFuture<FaultCounts>)
     }
 
-    fn tests_collection(&self) -> bool {
+    fn tests_bucket_gc(&self) -> bool {
         self.workload == Workload::Records
     }
 
     fn build(&self, simulation: &Simulation) -> Vec<HostId> {
-        let add = |number| simulation.add_host(&format!("{BROKER}{number}"));
+        let add = |number| simulation.add_host(&format!("{BROKER_PREFIX}{number}"));
         let spare = usize::from(self.brokers > 1);
         let mut hosts: Vec<HostId> = (0..self.brokers + spare).map(add).collect();
         self.hosts.borrow_mut().clone_from(&hosts);
         if self.brokers > 1 {
-            simulation.add_host(upkeep::OPERATOR);
+            simulation.add_host(maintenance::OPERATOR);
         }
         hosts.truncate(self.brokers);
         hosts
     }
 
-    fn lossy(&self, power_losses: usize) -> Vec<String> {
+    fn lossy_topics(&self, power_losses: usize) -> Vec<String> {
         // One machine may go as long as there are others; two at once may be two too many.
-        let survives = usize::from(self.brokers > 1);
-        if power_losses > survives { vec![VIEWS.to_owned()] } else { Vec::new() }
+        let tolerated = usize::from(self.brokers > 1);
+        if power_losses > tolerated { vec![VIEWS.to_owned()] } else { Vec::new() }
     }
 
     fn start(&self, simulation: &Simulation, host: HostId) {
         let stop = Rc::new(Notify::new());
-        self.stops.borrow_mut().insert(host, Rc::clone(&stop));
+        self.stop_signals.borrow_mut().insert(host, Rc::clone(&stop));
         let voters = &self.hosts.borrow()[..self.brokers];
-        let more = match self.workload {
+        let extra = match self.workload {
             Workload::Records => &[],
             Workload::Transactions => transactions::SETTINGS,
             Workload::Groups => rebalance::SETTINGS,
             Workload::Queues => queues::SETTINGS,
             Workload::Recovery => recovery::SETTINGS,
         };
-        let restore = self.restores.get().then_some(("klamm.tier.restore", "true"));
-        let more: Vec<_> = more.iter().copied().chain(restore).collect();
-        let settings = settings(simulation.seed(), voters, (self.id(host), host), &more);
-        let (storm, failing) = (simulation.clone(), Rc::clone(&self.failing));
+        let restore = self.is_restoring.get().then_some(("klamm.tier.restore", "true"));
+        let extra: Vec<_> = extra.iter().copied().chain(restore).collect();
+        let settings = settings(simulation.seed(), voters, (self.id(host), host), &extra);
+        let (sim, failing) = (simulation.clone(), Rc::clone(&self.failing));
         simulation.start(host, move |world| {
             Box::pin(async move {
                 // As a signal does it, or as a program that has no time.
-                let is_careful = draw(&world, "careful", 2) == 0;
-                let bucket = bucket::is_used(storm.seed()).then(|| storm.bucket(host));
+                let is_graceful = draw(&world, "careful", 2) == 0;
+                let bucket = bucket::is_used(sim.seed()).then(|| sim.bucket(host));
                 let running = match broker::Broker::start(world, settings, bucket).await {
                     Ok(running) => running,
                     Err(error) if failing.borrow().contains(&host) => {
-                        storm.note(format_args!("not started: {error}"));
-                        storm.kill(host);
+                        sim.record(format_args!("not started: {error}"));
+                        sim.kill(host);
                         return;
                     }
                     // Whoever listens for panics learns that a broker did not come back.
@@ -208,60 +208,60 @@ impl System for Klamm {
                 };
                 tokio::select! {
                     biased;
-                    why = running.failed() => storm.note(format_args!("given up: {why}")),
+                    reason = running.failed() => sim.record(format_args!("given up: {reason}")),
                     () = stop.notified() => {
-                        if is_careful {
+                        if is_graceful {
                             running.wait_until_safe().await;
                         }
                         if let Err(error) = running.stop().await {
-                            storm.note(format_args!("not stopped cleanly: {error}"));
+                            sim.record(format_args!("not stopped cleanly: {error}"));
                         }
                     }
                 }
-                storm.kill(host);
+                sim.kill(host);
             })
         });
     }
 
     fn stop(&self, simulation: &Simulation, host: HostId) {
-        simulation.note(format_args!("fault: stop"));
-        if let Some(stop) = self.stops.borrow().get(&host) {
+        simulation.record(format_args!("fault: stop"));
+        if let Some(stop) = self.stop_signals.borrow().get(&host) {
             stop.notify_one();
         }
     }
 
-    fn disk_fails(&self, host: HostId, fails: bool) {
+    fn set_disk_failing(&self, host: HostId, is_failing: bool) {
         let mut failing = self.failing.borrow_mut();
-        if fails {
+        if is_failing {
             failing.insert(host);
         } else {
             failing.remove(&host);
         }
     }
 
-    fn rot(&self, simulation: &Simulation, host: HostId, draw: u64) -> bool {
+    fn flip_bit(&self, simulation: &Simulation, host: HostId, seed: u64) -> bool {
         // What is served from memory does not show it.
-        if !reads_disk(simulation.seed()) {
+        if !is_cache_disabled(simulation.seed()) {
             return false;
         }
         // A broker refuses to start with corrupt metadata. `broker/tests/quorum/disks/` covers those files.
-        let is_repaired = |path: &Path| !path.starts_with("/data/__cluster_metadata");
+        let is_repairable = |path: &Path| !path.starts_with("/data/__cluster_metadata");
         let disk = simulation.disk(host);
         let mut files = disk.files();
-        files.retain(|(path, len)| is_repaired(path) && *len > 0);
+        files.retain(|(path, len)| is_repairable(path) && *len > 0);
 
-        let mut random = Random::new(draw, &["rot"]);
+        let mut rng = SeededRng::new(seed, &["rot"]);
         // Records get half of the faults, and all later ones on a host: a file and its copy do not both rot.
-        if random.chance(1, 2) || self.rotten.borrow().contains(&host) {
+        if rng.chance(1, 2) || self.corrupted.borrow().contains(&host) {
             files.retain(|(path, _)| path.extension().is_some_and(|kind| kind == "log"));
         }
         if files.is_empty() {
             return false;
         }
-        let (path, len) = &files[random.index(files.len())];
-        let bit = u8::try_from(random.index(8)).expect("a byte has eight");
-        disk.rot(path, random.within(0..*len), bit).expect("it was listed");
-        self.rotten.borrow_mut().insert(host);
+        let (path, len) = &files[rng.index(files.len())];
+        let bit = u8::try_from(rng.index(8)).expect("a byte has eight");
+        disk.corrupt(path, rng.in_range(0..*len), bit).expect("it was listed");
+        self.corrupted.borrow_mut().insert(host);
         true
     }
 
@@ -270,14 +270,19 @@ impl System for Klamm {
         Box::pin(async move { operator.can_lose_disk(id).await })
     }
 
-    fn has_all(&self, simulation: &Simulation, host: HostId) -> LocalFuture<bool> {
+    fn is_in_sync(&self, simulation: &Simulation, host: HostId) -> LocalFuture<bool> {
         let (operator, id) = (self.operator(simulation), self.id(host));
-        Box::pin(async move { operator.has_all(id).await })
+        Box::pin(async move { operator.is_in_sync(id).await })
     }
 
-    fn upkeep(&self, simulation: &Simulation, host: HostId, fault: &Fault) -> LocalFuture<bool> {
+    fn maintenance(
+        &self,
+        simulation: &Simulation,
+        host: HostId,
+        fault: &Fault,
+    ) -> LocalFuture<bool> {
         let (operator, id, fault) = (self.operator(simulation), self.id(host), fault.clone());
-        Box::pin(async move { operator.carry_out(id, &fault).await })
+        Box::pin(async move { operator.execute(id, &fault).await })
     }
 
     fn has_bucket(&self, simulation: &Simulation) -> bool {
@@ -285,38 +290,38 @@ impl System for Klamm {
     }
 
     fn start_clients(&self, simulation: &Simulation, history: &SharedHistory) {
-        let stage = Rc::new(Stage::new(self.brokers, simulation.seed(), Rc::clone(history)));
+        let ctx = Rc::new(ClientContext::new(self.brokers, simulation.seed(), Rc::clone(history)));
         match self.workload {
             Workload::Records => {}
-            Workload::Transactions => return transactions::start(simulation, &stage),
-            Workload::Groups => return rebalance::start(simulation, &stage),
-            Workload::Queues => return queues::start(simulation, &stage),
+            Workload::Transactions => return transactions::start(simulation, &ctx),
+            Workload::Groups => return rebalance::start(simulation, &ctx),
+            Workload::Queues => return queues::start(simulation, &ctx),
             Workload::Recovery => unreachable!("its script starts the clients"),
         }
         for partition in TOPICS.into_iter().flat_map(|(topic, _)| partitions(topic)) {
-            stage.record(Event::Wanted { partition });
+            ctx.record(Event::ProduceTarget { partition });
         }
-        let start = |name: &str, work: &dyn Fn(World, Rc<Stage>) -> LocalFuture<()>| {
+        let start = |name: &str, work: &dyn Fn(World, Rc<ClientContext>) -> LocalFuture<()>| {
             let host = simulation.add_host(name);
-            simulation.start(host, |world| work(world, Rc::clone(&stage)));
+            simulation.start(host, |world| work(world, Rc::clone(&ctx)));
         };
-        start("admin", &|world, stage| Box::pin(create_topics(world, stage)));
-        start("shop-1", &|world, stage| Box::pin(produce::idempotent(world, stage)));
-        start("shop-2", &|world, stage| Box::pin(produce::idempotent(world, stage)));
-        start("sensor", &|world, stage| Box::pin(produce::plain(world, stage)));
-        start("reader", &|world, stage| Box::pin(read::follow(world, stage)));
-        start("wanderer", &|world, stage| Box::pin(read::wander(world, stage)));
-        start("worker-1", &|world, stage| Box::pin(group::work(world, stage)));
-        start("worker-2", &|world, stage| Box::pin(group::work(world, stage)));
-        start("observer", &|world, stage| Box::pin(group::observe(world, stage)));
+        start("admin", &|world, ctx| Box::pin(create_topics(world, ctx)));
+        start("shop-1", &|world, ctx| Box::pin(produce::idempotent(world, ctx)));
+        start("shop-2", &|world, ctx| Box::pin(produce::idempotent(world, ctx)));
+        start("sensor", &|world, ctx| Box::pin(produce::plain(world, ctx)));
+        start("reader", &|world, ctx| Box::pin(read::follow(world, ctx)));
+        start("wanderer", &|world, ctx| Box::pin(read::follow_with_new_clients(world, ctx)));
+        start("worker-1", &|world, ctx| Box::pin(group::run_members(world, ctx)));
+        start("worker-2", &|world, ctx| Box::pin(group::run_members(world, ctx)));
+        start("observer", &|world, ctx| Box::pin(group::poll_offsets(world, ctx)));
         if self.brokers > 1 {
-            start("mover", &|world, stage| Box::pin(moves::shuffle(world, stage)));
+            start("mover", &|world, ctx| Box::pin(moves::shuffle(world, ctx)));
         }
     }
 
     fn stop_clients(&self, simulation: &Simulation) {
         for host in simulation.hosts() {
-            if !simulation.name(host).starts_with(BROKER) {
+            if !simulation.name(host).starts_with(BROKER_PREFIX) {
                 simulation.kill(host);
             }
         }
@@ -329,35 +334,36 @@ impl System for Klamm {
         self.stop_clients(simulation);
         let auditor = simulation.add_host("auditor");
         let world = simulation.world(auditor);
-        let stage = Rc::new(Stage::new(self.brokers, simulation.seed(), Rc::clone(history)));
+        let ctx = Rc::new(ClientContext::new(self.brokers, simulation.seed(), Rc::clone(history)));
         if self.workload == Workload::Queues {
-            return Box::pin(queues::audit(world, stage));
+            return Box::pin(queues::audit(world, ctx));
         }
         if self.workload == Workload::Transactions {
-            return Box::pin(transactions::audit(world, stage));
+            return Box::pin(transactions::audit(world, ctx));
         }
-        let (hosts, storm) = (self.hosts.borrow().clone(), simulation.clone());
-        let rotten = (0..).zip(&hosts).filter(|(_, host)| self.rotten.borrow().contains(host));
-        let rotten: Vec<i32> = rotten.map(|(id, _)| id).collect();
+        let (hosts, sim) = (self.hosts.borrow().clone(), simulation.clone());
+        let corrupted =
+            (0..).zip(&hosts).filter(|(_, host)| self.corrupted.borrow().contains(host));
+        let corrupted: Vec<i32> = corrupted.map(|(id, _)| id).collect();
         let operator = (self.brokers > 1).then(|| self.operator(simulation));
         Box::pin(async move {
             if let Some(operator) = operator {
-                stage.record(Event::LeftBehind { what: operator.left_behind().await });
+                ctx.record(Event::MaintenanceLeftovers { items: operator.leftovers().await });
             }
-            if stage.has_bucket {
-                bucket::look(&world, &stage, &storm, auditor).await;
+            if ctx.has_bucket {
+                bucket::audit(&world, &ctx, &sim, auditor).await;
             }
-            read::everything(&world, &stage).await;
-            for broker in rotten {
-                replicas::read_at(&world, &stage, broker).await;
+            read::read_all(&world, &ctx).await;
+            for broker in corrupted {
+                replicas::read_from_broker(&world, &ctx, broker).await;
             }
-            replicas::compare(&world, &stage, &storm, &hosts).await;
+            replicas::compare(&world, &ctx, &sim, &hosts).await;
         })
     }
 }
 
 /// Whether the brokers keep nothing in memory of what they have written.
-fn reads_disk(seed: u64) -> bool {
+fn is_cache_disabled(seed: u64) -> bool {
     seed.is_multiple_of(3)
 }
 
@@ -365,10 +371,10 @@ fn settings(
     seed: u64,
     initial: &[HostId],
     (id, host): (i32, HostId),
-    more: &[(&str, &str)],
+    extra: &[(&str, &str)],
 ) -> config::Settings {
     let shards = (1 + seed % 2).to_string();
-    let cached = if reads_disk(seed) { "0" } else { "67108864" };
+    let cached = if is_cache_disabled(seed) { "0" } else { "67108864" };
     let listener = format!("PLAINTEXT://{}:{PORT}", host.address());
     let id = id.to_string();
     let voters =
@@ -402,34 +408,34 @@ fn settings(
     .map(|(key, value)| (key.to_owned(), value.to_owned()))
     .into();
     if bucket::is_used(seed) {
-        let of_bucket = [
+        let bucket_settings = [
             ("klamm.tier.bucket", "s3://simulate"),
             ("klamm.tier.grace.ms", bucket::GRACE_MS),
             // How often it is looked what may go from there.
             ("log.retention.check.interval.ms", "5000"),
         ];
-        settings.extend(of_bucket.map(|(key, value)| (key.to_owned(), value.to_owned())));
+        settings.extend(bucket_settings.map(|(key, value)| (key.to_owned(), value.to_owned())));
     }
-    settings.extend(more.iter().map(|&(key, value)| (key.to_owned(), value.to_owned())));
+    settings.extend(extra.iter().map(|&(key, value)| (key.to_owned(), value.to_owned())));
     config::Settings::resolve(settings).expect("these settings are right")
 }
 
-async fn create_topics(world: World, stage: Rc<Stage>) {
-    let admin = Admin::new(stage.cluster(&world, Duration::ZERO));
+async fn create_topics(world: World, ctx: Rc<ClientContext>) {
+    let admin = Admin::new(ctx.cluster(&world, Duration::ZERO));
     for (name, partitions) in TOPICS {
-        let topic = stage.topic(name, partitions);
+        let topic = ctx.topic(name, partitions);
         loop {
             match admin.create_topic(&topic, false).await {
                 Ok(_) => break,
                 Err(error) if error.code() == Some(ErrorCode::TopicAlreadyExists) => break,
-                Err(_) => world.clock.sleep(PAUSE).await,
+                Err(_) => world.clock.sleep(RETRY_BACKOFF).await,
             }
         }
     }
 }
 
 /// What all clients of a run share.
-struct Stage {
+struct ClientContext {
     brokers: usize,
     has_bucket: bool,
     history: SharedHistory,
@@ -437,7 +443,7 @@ struct Stage {
     commits: Cell<u64>,
 }
 
-impl Stage {
+impl ClientContext {
     fn new(brokers: usize, seed: u64, history: SharedHistory) -> Self {
         let (has_bucket, producers, commits) = (bucket::is_used(seed), Cell::new(0), Cell::new(0));
         Self { brokers, has_bucket, history, producers, commits }
@@ -461,9 +467,10 @@ impl Stage {
         // Not all of them begin with the same broker.
         let brokers = self.brokers as u64;
         let first = draw(world, "bootstrap", brokers);
-        let all = (0..brokers).map(|at| format!("{BROKER}{}:{PORT}", (first + at) % brokers));
+        let addresses = (0..brokers)
+            .map(|offset| format!("{BROKER_PREFIX}{}:{PORT}", (first + offset) % brokers));
         let options = ClusterOptions {
-            bootstrap: all.collect(),
+            bootstrap: addresses.collect(),
             request_timeout: REQUEST_TIMEOUT,
             retry_for,
             ..ClusterOptions::default()
@@ -476,8 +483,8 @@ impl Stage {
         let durability = if name == VIEWS { "replicated" } else { "fsync" };
         let (replicas, in_sync) = if self.brokers == 1 { (1, "1") } else { (3, "2") };
         let configs = [("klamm.durability", durability), ("min.insync.replicas", in_sync)];
-        let of_bucket = bucket::TOPIC.into_iter().filter(|_| self.has_bucket);
-        let configs = configs.into_iter().chain(of_bucket);
+        let bucket_settings = bucket::TOPIC_SETTINGS.into_iter().filter(|_| self.has_bucket);
+        let configs = configs.into_iter().chain(bucket_settings);
         let configs = configs.map(|(key, value)| (key.to_owned(), value.to_owned()));
         NewTopic {
             name: name.to_owned(),
@@ -488,23 +495,23 @@ impl Stage {
     }
 
     /// A record as a consumer was served it, or why it is none.
-    fn served(&self, record: &client::ConsumedRecord) -> Option<(i64, RecordId)> {
-        let named = record.value.clone().ok_or("no value".to_owned()).and_then(named);
-        match named {
+    fn decode_record(&self, record: &client::ConsumedRecord) -> Option<(i64, RecordId)> {
+        let parsed = record.value.clone().ok_or("no value".to_owned()).and_then(parse_value);
+        match parsed {
             Ok(id) => Some((record.offset, id)),
-            Err(why) => {
+            Err(reason) => {
                 let partition = partition(&record.topic, record.partition);
-                let why = format!("offset {}: {why}", record.offset);
-                self.record(Event::Damaged { partition, why });
+                let reason = format!("offset {}: {reason}", record.offset);
+                self.record(Event::CorruptRead { partition, reason });
                 None
             }
         }
     }
 
     /// Records what consumers were served.
-    fn read(&self, records: &[client::ConsumedRecord]) {
+    fn record_reads(&self, records: &[client::ConsumedRecord]) {
         for record in records {
-            if let Some((offset, id)) = self.served(record) {
+            if let Some((offset, id)) = self.decode_record(record) {
                 let partition = partition(&record.topic, record.partition);
                 self.record(Event::Read { partition, offset, record: id });
             }
@@ -512,11 +519,11 @@ impl Stage {
     }
 
     /// Records an error if it says that bytes are damaged; true if it did.
-    fn damaged(&self, error: &Error) -> bool {
-        let Error::BadBatch { partition, offset, reason } = error else { return false };
+    fn record_corruption(&self, error: &Error) -> bool {
+        let Error::CorruptBatch { partition, offset, reason } = error else { return false };
         let (topic, index) = partition.rsplit_once('-').expect("a partition has a number");
         let partition = self::partition(topic, index.parse().expect("a partition has a number"));
-        self.record(Event::Damaged { partition, why: format!("offset {offset}: {reason}") });
+        self.record(Event::CorruptRead { partition, reason: format!("offset {offset}: {reason}") });
         true
     }
 }
@@ -529,18 +536,18 @@ fn topic_partition(partition: &Partition) -> TopicPartition {
     TopicPartition::new(&partition.topic, partition.index)
 }
 
-fn partitions(of: &str) -> Vec<Partition> {
-    let topics = TOPICS.into_iter().filter(|(topic, _)| *topic == of);
+fn partitions(name: &str) -> Vec<Partition> {
+    let topics = TOPICS.into_iter().filter(|(topic, _)| *topic == name);
     topics.flat_map(|(topic, count)| (0..count).map(|index| partition(topic, index))).collect()
 }
 
 /// A number below `bound` from the world's dice.
-fn draw(world: &World, concern: &'static str, bound: u64) -> u64 {
-    world.dice.next_u64(concern) % bound
+fn draw(world: &World, stream: &'static str, bound: u64) -> u64 {
+    world.rng.next_u64(stream) % bound
 }
 
-fn draw_millis(world: &World, concern: &'static str, bound: u64) -> Duration {
-    Duration::from_millis(draw(world, concern, bound))
+fn draw_millis(world: &World, stream: &'static str, bound: u64) -> Duration {
+    Duration::from_millis(draw(world, stream, bound))
 }
 
 fn padding(id: RecordId) -> usize {
@@ -552,7 +559,7 @@ fn filler(id: RecordId) -> u8 {
 }
 
 /// The value of a record: who it is, and bytes that follow from it.
-fn value(id: RecordId) -> Bytes {
+fn encode_value(id: RecordId) -> Bytes {
     let mut bytes = BytesMut::new();
     bytes.put_u32(id.producer);
     bytes.put_u32(id.sequence);
@@ -560,7 +567,7 @@ fn value(id: RecordId) -> Bytes {
     bytes.freeze()
 }
 
-fn named(mut value: Bytes) -> Result<RecordId, String> {
+fn parse_value(mut value: Bytes) -> Result<RecordId, String> {
     if value.len() < 8 {
         return Err(format!("a value of {} bytes", value.len()));
     }
@@ -576,12 +583,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_value_says_who_it_is_and_shows_damage() {
+    fn value_encodes_its_id_and_detects_corruption() {
         let id = RecordId { producer: 7, sequence: 300 };
-        assert_eq!(named(value(id)), Ok(id));
-        let mut bad = value(id).to_vec();
+        assert_eq!(parse_value(encode_value(id)), Ok(id));
+        let mut bad = encode_value(id).to_vec();
         bad[9] ^= 1;
-        assert!(named(bad.into()).is_err());
-        assert!(named(Bytes::from_static(&[0; 7])).is_err());
+        assert!(parse_value(bad.into()).is_err());
+        assert!(parse_value(Bytes::from_static(&[0; 7])).is_err());
     }
 }

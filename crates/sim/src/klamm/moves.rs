@@ -9,37 +9,41 @@ use wire::elect_leaders::request::TopicPartitions;
 use wire::{AlterPartitionReassignmentsRequest, ElectLeadersRequest, ErrorCode};
 use world::World;
 
-use super::{ORDERS, PAUSE, Stage, VIEWS, draw, draw_millis, partitions};
+use super::{ClientContext, ORDERS, RETRY_BACKOFF, VIEWS, draw, draw_millis, partitions};
 use crate::history::Partition;
 
 /// The longest wait between two changes, milliseconds.
-const PACE_MS: u64 = 5000;
+const MAX_INTERVAL_MS: u64 = 5000;
 /// Grows through the run; nobody writes to it.
-const GROWING: &str = "plans";
+const GROWING_TOPIC: &str = "plans";
 /// Partitions of it at the end.
-const PARTITIONS_MAX: u64 = 6;
+const MAX_PARTITIONS: u64 = 6;
 
 /// Changes something now and then. What is refused is refused.
-pub(super) async fn shuffle(world: World, stage: Rc<Stage>) {
-    shuffle_among(world, stage, [partitions(ORDERS), partitions(VIEWS)].concat()).await;
+pub(super) async fn shuffle(world: World, ctx: Rc<ClientContext>) {
+    shuffle_among(world, ctx, [partitions(ORDERS), partitions(VIEWS)].concat()).await;
 }
 
 /// As [`shuffle`], for the given partitions.
-pub(super) async fn shuffle_among(world: World, stage: Rc<Stage>, all: Vec<Partition>) {
+pub(super) async fn shuffle_among(
+    world: World,
+    ctx: Rc<ClientContext>,
+    candidates: Vec<Partition>,
+) {
     let mut count = 1;
     loop {
-        world.clock.sleep(draw_millis(&world, "move-pace", PACE_MS)).await;
-        let cluster = stage.cluster(&world, Duration::ZERO);
-        if draw(&world, "grow", 5) == 0 && count < PARTITIONS_MAX {
+        world.clock.sleep(draw_millis(&world, "move-pace", MAX_INTERVAL_MS)).await;
+        let cluster = ctx.cluster(&world, Duration::ZERO);
+        if draw(&world, "grow", 5) == 0 && count < MAX_PARTITIONS {
             count += 1;
-            grow(&cluster, &stage, count).await;
+            grow(&cluster, &ctx, count).await;
             continue;
         }
-        let at = draw(&world, "move", all.len() as u64);
-        let partition = &all[usize::try_from(at).expect("it is below their number")];
-        let brokers = i32::try_from(stage.brokers).expect("there are few");
+        let index = draw(&world, "move", candidates.len() as u64);
+        let partition = &candidates[usize::try_from(index).expect("it is below their number")];
+        let brokers = i32::try_from(ctx.brokers).expect("there are few");
         let mut replicas: Vec<i32> = (0..brokers).collect();
-        let first = draw(&world, "first", stage.brokers as u64);
+        let first = draw(&world, "first", ctx.brokers as u64);
         replicas.rotate_left(usize::try_from(first).expect("it is below the number of brokers"));
         if draw(&world, "fewer", 4) == 0 {
             replicas.truncate(2);
@@ -51,31 +55,36 @@ pub(super) async fn shuffle_among(world: World, stage: Rc<Stage>, all: Vec<Parti
 }
 
 /// Gives a partition these replicas, and the first of them lead, trying until nothing is left to do.
-pub(super) async fn place(world: &World, stage: &Stage, partition: &Partition, replicas: &[i32]) {
+pub(super) async fn assign_replicas(
+    world: &World,
+    ctx: &ClientContext,
+    partition: &Partition,
+    replicas: &[i32],
+) {
     loop {
-        let cluster = stage.cluster(world, Duration::ZERO);
+        let cluster = ctx.cluster(world, Duration::ZERO);
         if reassign(&cluster, partition, replicas).await && elect(&cluster, partition).await {
             return;
         }
-        world.clock.sleep(PAUSE).await;
+        world.clock.sleep(RETRY_BACKOFF).await;
     }
 }
 
-async fn grow(cluster: &Cluster, stage: &Stage, count: u64) {
+async fn grow(cluster: &Cluster, ctx: &ClientContext, count: u64) {
     let admin = Admin::new(cluster.clone());
     let count = i32::try_from(count).expect("it is small");
-    let refused = admin.create_partitions(GROWING, count, false).await.err();
+    let error = admin.create_partitions(GROWING_TOPIC, count, false).await.err();
     let is_missing = |error: Error| error.code() == Some(ErrorCode::UnknownTopicOrPartition);
-    if refused.is_some_and(is_missing) {
+    if error.is_some_and(is_missing) {
         // Whether it worked is seen the next time.
-        let _ = admin.create_topic(&stage.topic(GROWING, 1), false).await;
+        let _ = admin.create_topic(&ctx.topic(GROWING_TOPIC, 1), false).await;
     }
 }
 
 /// Says whether it was taken.
-pub(super) async fn reassign(cluster: &Cluster, of: &Partition, replicas: &[i32]) -> bool {
+pub(super) async fn reassign(cluster: &Cluster, target: &Partition, replicas: &[i32]) -> bool {
     let partition = ReassignablePartition {
-        partition_index: of.index,
+        partition_index: target.index,
         replicas: Some(replicas.to_vec()),
         ..Default::default()
     };
@@ -83,31 +92,31 @@ pub(super) async fn reassign(cluster: &Cluster, of: &Partition, replicas: &[i32]
         timeout_ms: 3000,
         allow_replication_factor_change: true,
         topics: vec![ReassignableTopic {
-            name: (&of.topic).into(),
+            name: (&target.topic).into(),
             partitions: vec![partition],
             ..Default::default()
         }],
         ..Default::default()
     };
-    let Ok(answer) = cluster.ask_any(&request).await else { return false };
-    let mut results = answer.responses.iter().flat_map(|topic| &topic.partitions);
-    answer.error_code == 0 && results.all(|result| result.error_code == 0)
+    let Ok(response) = cluster.send_to_any(&request).await else { return false };
+    let mut results = response.responses.iter().flat_map(|topic| &topic.partitions);
+    response.error_code == 0 && results.all(|result| result.error_code == 0)
 }
 
 /// Has the first replica lead; says whether it does.
-async fn elect(cluster: &Cluster, of: &Partition) -> bool {
+async fn elect(cluster: &Cluster, target: &Partition) -> bool {
     let request = ElectLeadersRequest {
         topic_partitions: Some(vec![TopicPartitions {
-            topic: (&of.topic).into(),
-            partitions: vec![of.index],
+            topic: (&target.topic).into(),
+            partitions: vec![target.index],
             ..Default::default()
         }]),
         timeout_ms: 3000,
         ..Default::default()
     };
-    let Ok(answer) = cluster.ask_any(&request).await else { return false };
-    let leads = [0, ErrorCode::ElectionNotNeeded.number()];
-    let results = &answer.replica_election_results;
+    let Ok(response) = cluster.send_to_any(&request).await else { return false };
+    let success_codes = [0, ErrorCode::ElectionNotNeeded.number()];
+    let results = &response.replica_election_results;
     let mut results = results.iter().flat_map(|topic| &topic.partition_result);
-    answer.error_code == 0 && results.all(|result| leads.contains(&result.error_code))
+    response.error_code == 0 && results.all(|result| success_codes.contains(&result.error_code))
 }

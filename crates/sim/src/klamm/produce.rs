@@ -8,78 +8,78 @@ use wire::record::Codec;
 use world::World;
 use world::tasks::spawn_local;
 
-use super::{PAUSE, Stage, TOPICS, draw, draw_millis, partitions, value};
+use super::{ClientContext, RETRY_BACKOFF, TOPICS, draw, draw_millis, encode_value, partitions};
 use crate::history::{Event, Partition, RecordId};
 
 /// The longest wait between two sendings of a lane, milliseconds.
-const PACE_MS: u64 = 500;
+const MAX_INTERVAL_MS: u64 = 500;
 /// Longer than any fault lasts.
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// A producer whose records must be there once, in order, whatever happens.
-pub(super) async fn idempotent(world: World, stage: Rc<Stage>) {
+pub(super) async fn idempotent(world: World, ctx: Rc<ClientContext>) {
     let codecs = [Codec::None, Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd];
     let codec = codecs[usize::try_from(draw(&world, "codec", 5)).expect("it is below 5")];
     let options =
         ProducerOptions { codec, delivery_timeout: DELIVERY_TIMEOUT, ..Default::default() };
-    run(world, stage, options).await;
+    run(world, ctx, options).await;
 }
 
 /// A producer that sends each record once. It wants to hear from the leader only, where there is no
 /// other replica: what one replica alone has acknowledged dies with it.
-pub(super) async fn plain(world: World, stage: Rc<Stage>) {
+pub(super) async fn plain(world: World, ctx: Rc<ClientContext>) {
     let options = ProducerOptions {
-        acks: if stage.brokers == 1 { Acks::Leader } else { Acks::All },
+        acks: if ctx.brokers == 1 { Acks::Leader } else { Acks::All },
         idempotent: false,
         delivery_timeout: Duration::ZERO,
         ..Default::default()
     };
-    run(world, stage, options).await;
+    run(world, ctx, options).await;
 }
 
-async fn run(world: World, stage: Rc<Stage>, options: ProducerOptions) {
-    let cluster = stage.cluster(&world, Duration::ZERO);
+async fn run(world: World, ctx: Rc<ClientContext>, options: ProducerOptions) {
+    let cluster = ctx.cluster(&world, Duration::ZERO);
     let producer = Producer::new(
         cluster.clone(),
         ProducerOptions { may_create_topics: false, ..options.clone() },
     );
     for (topic, _) in TOPICS {
         while cluster.topic(topic, false).await.is_err() {
-            world.clock.sleep(PAUSE).await;
+            world.clock.sleep(RETRY_BACKOFF).await;
         }
         for partition in partitions(topic) {
-            let lane = Lane {
+            let writer = PartitionWriter {
                 world: world.clone(),
-                stage: Rc::clone(&stage),
+                ctx: Rc::clone(&ctx),
                 producer: producer.clone(),
                 idempotent: options.idempotent,
                 partition,
             };
-            spawn_local(lane.run());
+            spawn_local(writer.run());
         }
     }
 }
 
 /// What one producer writes to one partition.
-struct Lane {
+struct PartitionWriter {
     world: World,
-    stage: Rc<Stage>,
+    ctx: Rc<ClientContext>,
     producer: Producer,
     idempotent: bool,
     partition: Partition,
 }
 
-impl Lane {
+impl PartitionWriter {
     async fn run(self) {
-        let mut next = RecordId { producer: self.stage.next_producer(), sequence: 0 };
+        let mut next = RecordId { producer: self.ctx.next_producer(), sequence: 0 };
         loop {
-            self.world.clock.sleep(draw_millis(&self.world, "pace", PACE_MS)).await;
+            self.world.clock.sleep(draw_millis(&self.world, "pace", MAX_INTERVAL_MS)).await;
             // Without idempotence only a batch of its own has a known order.
             let count = if self.idempotent { 1 + draw(&self.world, "count", 4) } else { 1 };
             if !self.send(&mut next, count).await {
                 // Nobody knows what becomes of what was given up: from here on it is another producer.
-                next = RecordId { producer: self.stage.next_producer(), sequence: 0 };
-                self.world.clock.sleep(PAUSE).await;
+                next = RecordId { producer: self.ctx.next_producer(), sequence: 0 };
+                self.world.clock.sleep(RETRY_BACKOFF).await;
             }
         }
     }
@@ -90,11 +90,11 @@ impl Lane {
         for _ in 0..count {
             let (record, partition) = (*next, self.partition.clone());
             next.sequence += 1;
-            self.stage.record(Event::Sent { partition, record, idempotent: self.idempotent });
+            self.ctx.record(Event::Sent { partition, record, idempotent: self.idempotent });
             let sent = self.producer.send(ProducerRecord {
                 topic: self.partition.topic.clone(),
                 partition: Some(self.partition.index),
-                value: Some(value(record)),
+                value: Some(encode_value(record)),
                 ..Default::default()
             });
             match sent.await {
@@ -102,18 +102,18 @@ impl Lane {
                 Err(_) => return false,
             }
         }
-        let mut all = true;
+        let mut all_delivered = true;
         for (record, delivery) in deliveries {
             match delivery.wait().await {
                 Ok(delivered) => {
                     // Without an offset it is there, but nobody says where.
                     let Some(offset) = delivered.offset else { continue };
                     let (partition, at) = (self.partition.clone(), self.world.clock.tick());
-                    self.stage.record(Event::Acked { partition, record, offset, at });
+                    self.ctx.record(Event::Acked { partition, record, offset, at });
                 }
-                Err(_) => all = false,
+                Err(_) => all_delivered = false,
             }
         }
-        all
+        all_delivered
     }
 }

@@ -4,7 +4,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Buf;
-use client::admin::{ConfigResource, OffsetAt};
+use client::admin::{ConfigResource, OffsetSpec};
 use client::share::{Ack, ShareConsumer, ShareOptions};
 use client::{
     Admin, ConsumedRecord, Consumer, ConsumerOptions, Error, Isolation, Producer, ProducerOptions,
@@ -15,7 +15,7 @@ use wire::ErrorCode;
 use world::World;
 use world::simulated::Simulation;
 
-use super::{ORDERS, PAUSE, Stage, draw, draw_millis, moves, partition};
+use super::{ClientContext, ORDERS, RETRY_BACKOFF, draw, draw_millis, moves, partition};
 use crate::checks::queues::{DELIVERY_LIMIT, Job, JobEvent};
 use crate::history::Event;
 
@@ -36,33 +36,29 @@ const DEAD_LETTERS: &str = "dlq.workers";
 const PARTITIONS: i32 = 2;
 
 /// Starts the clients.
-pub(super) fn start(simulation: &Simulation, stage: &Rc<Stage>) {
+pub(super) fn start(simulation: &Simulation, ctx: &Rc<ClientContext>) {
     let host = |name| simulation.add_host(name);
-    simulation.start(host("admin"), |world| Box::pin(administer(world, Rc::clone(stage))));
-    simulation.start(host("producer"), |world| Box::pin(produce(world, Rc::clone(stage))));
+    simulation.start(host("admin"), |world| Box::pin(administer(world, Rc::clone(ctx))));
+    simulation.start(host("producer"), |world| Box::pin(produce(world, Rc::clone(ctx))));
     for name in ["worker-1", "worker-2", "worker-3"] {
-        simulation.start(host(name), |world| Box::pin(work(world, Rc::clone(stage))));
+        simulation.start(host(name), |world| Box::pin(work(world, Rc::clone(ctx))));
     }
 }
 
 /// Configures the group before its topic exists, then keeps moving all partitions.
-async fn administer(world: World, stage: Rc<Stage>) {
-    let admin = Admin::new(stage.cluster(&world, Duration::ZERO));
-    while set_up(&admin, &stage).await.is_err() {
-        world.clock.sleep(PAUSE).await;
+async fn administer(world: World, ctx: Rc<ClientContext>) {
+    let admin = Admin::new(ctx.cluster(&world, Duration::ZERO));
+    while set_up(&admin, &ctx).await.is_err() {
+        world.clock.sleep(RETRY_BACKOFF).await;
     }
-    if stage.brokers > 1 {
+    if ctx.brokers > 1 {
         let all = [(ORDERS, 0), (ORDERS, 1), (DEAD_LETTERS, 0), (CONSUMER_OFFSETS, 0)];
-        moves::shuffle_among(
-            world,
-            stage,
-            all.map(|(topic, index)| partition(topic, index)).into(),
-        )
-        .await;
+        moves::shuffle_among(world, ctx, all.map(|(topic, index)| partition(topic, index)).into())
+            .await;
     }
 }
 
-async fn set_up(admin: &Admin, stage: &Stage) -> Result<(), Error> {
+async fn set_up(admin: &Admin, ctx: &ClientContext) -> Result<(), Error> {
     let settings = [
         ("share.auto.offset.reset", "earliest"),
         ("share.delivery.count.limit", &DELIVERY_LIMIT.to_string()),
@@ -71,9 +67,9 @@ async fn set_up(admin: &Admin, stage: &Stage) -> Result<(), Error> {
     ];
     let changes = settings.map(|(key, value)| (key.to_owned(), Some(value.to_owned())));
     admin.alter_configs(&ConfigResource::Group(GROUP.into()), &changes.into(), false).await?;
-    let mut dead_letters = stage.topic(DEAD_LETTERS, 1);
+    let mut dead_letters = ctx.topic(DEAD_LETTERS, 1);
     dead_letters.configs.insert("errors.deadletterqueue.group.enable".into(), "true".into());
-    for topic in [stage.topic(ORDERS, PARTITIONS), dead_letters] {
+    for topic in [ctx.topic(ORDERS, PARTITIONS), dead_letters] {
         match admin.create_topic(&topic, false).await {
             Err(error) if error.code() != Some(ErrorCode::TopicAlreadyExists) => return Err(error),
             _ => {}
@@ -82,14 +78,14 @@ async fn set_up(admin: &Admin, stage: &Stage) -> Result<(), Error> {
     Ok(())
 }
 
-async fn produce(world: World, stage: Rc<Stage>) {
+async fn produce(world: World, ctx: Rc<ClientContext>) {
     let options =
         ProducerOptions { delivery_timeout: Duration::from_secs(4), ..Default::default() };
-    let producer = Producer::new(stage.cluster(&world, Duration::ZERO), options);
+    let producer = Producer::new(ctx.cluster(&world, Duration::ZERO), options);
     for partition in (0..PARTITIONS).cycle() {
         world.clock.sleep(draw_millis(&world, "pace", 2400)).await;
         let mut sent = Vec::new();
-        for number in (0..=draw(&world, "jobs", 40)).map(|_| stage.next_producer()) {
+        for number in (0..=draw(&world, "jobs", 40)).map(|_| ctx.next_producer()) {
             let value = Some(number.to_be_bytes().to_vec().into());
             let record = ProducerRecord {
                 topic: ORDERS.into(),
@@ -102,7 +98,7 @@ async fn produce(world: World, stage: Rc<Stage>) {
         }
         for (number, delivery) in sent {
             if let Some(offset) = delivery.wait().await.ok().and_then(|it| it.offset) {
-                stage.record(Event::Job(Job { partition, offset, number }, JobEvent::Produced));
+                ctx.record(Event::Job(Job { partition, offset, number }, JobEvent::Produced));
             }
         }
     }
@@ -115,34 +111,34 @@ fn job(record: &ConsumedRecord) -> Job {
 
 struct Worker<'a> {
     world: &'a World,
-    stage: &'a Stage,
+    ctx: &'a ClientContext,
     member: ShareConsumer,
     /// Recorded if the queued acknowledgements are confirmed.
     unconfirmed: Vec<Event>,
 }
 
 impl<'a> Worker<'a> {
-    fn new(world: &'a World, stage: &'a Stage) -> Self {
+    fn new(world: &'a World, ctx: &'a ClientContext) -> Self {
         let options = ShareOptions {
             max_wait: Duration::from_secs(2),
             ..ShareOptions::new(GROUP, vec![ORDERS.into()])
         };
-        let member = ShareConsumer::new(stage.cluster(world, Duration::ZERO), options);
-        Self { world, stage, member, unconfirmed: Vec::new() }
+        let member = ShareConsumer::new(ctx.cluster(world, Duration::ZERO), options);
+        Self { world, ctx, member, unconfirmed: Vec::new() }
     }
 
     /// Polls once, and acknowledges at once or with the next poll. A reliable worker accepts everything without delay.
     async fn step(&mut self, is_reliable: bool) {
-        let (world, fetched) = (self.world, self.stage.history.borrow().now());
+        let (world, polled_at) = (self.world, self.ctx.history.borrow().now());
         let polled = self.member.poll().await;
         self.confirm(polled.as_ref().is_ok_and(|it| it.ack_error.is_none()));
-        let Ok(polled) = polled else { return world.clock.sleep(5 * PAUSE).await };
-        let roll =
-            |concern, sides| if is_reliable { u64::MAX } else { draw(world, concern, sides) };
+        let Ok(polled) = polled else { return world.clock.sleep(5 * RETRY_BACKOFF).await };
+        let draw_below =
+            |stream, bound| if is_reliable { u64::MAX } else { draw(world, stream, bound) };
         for delivery in &polled.deliveries {
             let jobs = self.member.records(delivery).expect("the batches are intact");
             for (record, count) in &jobs {
-                self.stage.record(Event::Job(job(record), JobEvent::Delivered(fetched, *count)));
+                self.ctx.record(Event::Job(job(record), JobEvent::Delivered(polled_at, *count)));
             }
             if !is_reliable {
                 world
@@ -150,12 +146,12 @@ impl<'a> Worker<'a> {
                     .sleep(draw_millis(
                         world,
                         "work",
-                        if roll("stall", 8) == 0 { 3000 } else { 600 },
+                        if draw_below("stall", 8) == 0 { 3000 } else { 600 },
                     ))
                     .await;
             }
             for job in jobs.iter().map(|(record, _)| job(record)) {
-                let ack = match roll("outcome", 40) {
+                let ack = match draw_below("outcome", 40) {
                     // The first two leave the lock to expire.
                     0 => continue,
                     1 => Ack::Renew,
@@ -165,7 +161,7 @@ impl<'a> Worker<'a> {
                         Ack::Reject
                     }
                     _ => {
-                        self.stage.record(Event::Job(job, JobEvent::Accepting));
+                        self.ctx.record(Event::Job(job, JobEvent::Accepting));
                         self.unconfirmed.push(Event::Job(job, JobEvent::Accepted));
                         Ack::Accept
                     }
@@ -173,7 +169,7 @@ impl<'a> Worker<'a> {
                 self.member.acknowledge(delivery, job.offset..=job.offset, ack);
             }
         }
-        if roll("piggyback", 2) != 0 {
+        if draw_below("piggyback", 2) != 0 {
             let result = self.member.commit().await;
             self.confirm(result.is_ok());
         }
@@ -183,14 +179,14 @@ impl<'a> Worker<'a> {
         self.unconfirmed
             .drain(..)
             .filter(|_| is_confirmed)
-            .for_each(|event| self.stage.record(event));
+            .for_each(|event| self.ctx.record(event));
     }
 }
 
-async fn work(world: World, stage: Rc<Stage>) {
+async fn work(world: World, ctx: Rc<ClientContext>) {
     loop {
-        let mut worker = Worker::new(&world, &stage);
-        worker.member.options.is_strict = draw(&world, "mode", 2) == 0;
+        let mut worker = Worker::new(&world, &ctx);
+        worker.member.options.strict_max_records = draw(&world, "mode", 2) == 0;
         worker.member.options.max_records = 5 + draw(&world, "max-records", 30) as i32;
         while draw(&world, "lifetime", 25) != 0 {
             worker.step(false).await;
@@ -202,28 +198,28 @@ async fn work(world: World, stage: Rc<Stage>) {
 }
 
 /// Drains the queue, then reads the dead letters.
-pub(super) async fn audit(world: World, stage: Rc<Stage>) {
-    let admin = Admin::new(stage.cluster(&world, Duration::from_secs(60)));
+pub(super) async fn audit(world: World, ctx: Rc<ClientContext>) {
+    let admin = Admin::new(ctx.cluster(&world, Duration::from_secs(60)));
     // Faults may have delayed the setup until the end.
-    while set_up(&admin, &stage).await.is_err() {
-        world.clock.sleep(PAUSE).await;
+    while set_up(&admin, &ctx).await.is_err() {
+        world.clock.sleep(RETRY_BACKOFF).await;
     }
-    let mut worker = Worker::new(&world, &stage);
+    let mut worker = Worker::new(&world, &ctx);
     loop {
         worker.step(true).await;
         let offsets = admin.share_offsets(GROUP).await.unwrap_or_default();
         let is_drained =
             offsets.values().filter(|it| it.lag == Some(0)).count() == PARTITIONS as usize;
-        if is_drained && read_dead_letters(&admin, &stage).await.is_ok() {
+        if is_drained && read_dead_letters(&admin, &ctx).await.is_ok() {
             return;
         }
     }
 }
 
-async fn read_dead_letters(admin: &Admin, stage: &Stage) -> Result<(), Error> {
+async fn read_dead_letters(admin: &Admin, ctx: &ClientContext) -> Result<(), Error> {
     let source = TopicPartition::new(DEAD_LETTERS, 0);
     let ends = admin
-        .offsets_or_end(OffsetAt::Latest, &[source.clone()].into(), Isolation::Committed)
+        .offsets_or_end(OffsetSpec::Latest, &[source.clone()].into(), Isolation::Committed)
         .await?;
     let mut consumer = Consumer::new(admin.cluster().clone(), ConsumerOptions::default());
     consumer.seek(source.clone(), 0);
@@ -235,7 +231,7 @@ async fn read_dead_letters(admin: &Admin, stage: &Stage) -> Result<(), Error> {
             };
             let [partition, offset] = ["__dlq.errors.partition", "__dlq.errors.offset"]
                 .map(|it| header(it).expect("it is set"));
-            stage.record(Event::Job(
+            ctx.record(Event::Job(
                 Job { partition, offset: offset.into(), ..job(&letter) },
                 JobEvent::DeadLetter,
             ));

@@ -5,90 +5,99 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
-use client::admin::OffsetAt;
+use client::admin::OffsetSpec;
 use client::{Admin, ConsumedRecord, Consumer, ConsumerOptions, Error, Isolation, TopicPartition};
 use world::World;
 use world::tasks::spawn_local;
 
-use super::{GROUPS, PAUSE, Stage, TOPICS, draw, group, partition, partitions, topic_partition};
+use super::{
+    ClientContext, GROUPS, RETRY_BACKOFF, TOPICS, draw, group, partition, partitions,
+    topic_partition,
+};
 use crate::history::{Event, Partition};
 
 /// How long a single question of the final reading is asked again.
-const PATIENCE: Duration = Duration::from_secs(60);
+const RETRY_TIME: Duration = Duration::from_secs(60);
 
 pub(super) fn options() -> ConsumerOptions {
     ConsumerOptions {
         isolation: Isolation::Uncommitted,
         // A topic that lost its end is read on from where it ends now.
-        on_out_of_range: Some(OffsetAt::Latest),
+        on_out_of_range: Some(OffsetSpec::Latest),
         ..ConsumerOptions::default()
     }
 }
 
 /// Reads each topic from its beginning as it grows.
-pub(super) async fn follow(world: World, stage: Rc<Stage>) {
+pub(super) async fn follow(world: World, ctx: Rc<ClientContext>) {
     for (topic, _) in TOPICS {
-        spawn_local(follow_topic(world.clone(), Rc::clone(&stage), topic, false));
+        spawn_local(follow_topic(world.clone(), Rc::clone(&ctx), topic, false));
     }
 }
 
 /// The same, but now and then as somebody who has just come and knows no leader.
-pub(super) async fn wander(world: World, stage: Rc<Stage>) {
+pub(super) async fn follow_with_new_clients(world: World, ctx: Rc<ClientContext>) {
     for (topic, _) in TOPICS {
-        spawn_local(follow_topic(world.clone(), Rc::clone(&stage), topic, true));
+        spawn_local(follow_topic(world.clone(), Rc::clone(&ctx), topic, true));
     }
 }
 
-async fn follow_topic(world: World, stage: Rc<Stage>, topic: &'static str, wanders: bool) {
-    let mut cluster = stage.cluster(&world, Duration::ZERO);
+async fn follow_topic(
+    world: World,
+    ctx: Rc<ClientContext>,
+    topic: &'static str,
+    recreates_client: bool,
+) {
+    let mut cluster = ctx.cluster(&world, Duration::ZERO);
     let mut consumer = Consumer::new(cluster.clone(), options());
-    let all = partitions(topic);
-    let mut positions = all.iter().map(|partition| (topic_partition(partition), 0)).collect();
+    let topic_partitions = partitions(topic);
+    let mut positions =
+        topic_partitions.iter().map(|partition| (topic_partition(partition), 0)).collect();
     loop {
-        if wanders && draw(&world, "wander", 8) == 0 {
-            cluster = stage.cluster(&world, Duration::ZERO);
+        if recreates_client && draw(&world, "wander", 8) == 0 {
+            cluster = ctx.cluster(&world, Duration::ZERO);
             consumer = Consumer::new(cluster.clone(), options());
         }
         // Anew, so that no watermark of an earlier answer is taken for this one's.
         consumer.assign(positions);
-        let asked = stage.history.borrow().now();
+        let requested_at = ctx.history.borrow().now();
         let polled = consumer.poll().await;
         positions = consumer.positions();
         match polled {
             Ok(records) => {
-                stage.read(&records);
-                for partition in &all {
-                    if let Some(offset) = consumer.end(&topic_partition(partition)) {
+                ctx.record_reads(&records);
+                for partition in &topic_partitions {
+                    if let Some(offset) = consumer.end_offset(&topic_partition(partition)) {
                         let partition = partition.clone();
-                        stage.record(Event::Watermark { partition, asked, offset });
+                        ctx.record(Event::Watermark { partition, requested_at, offset });
                     }
                 }
             }
             Err(error) => {
-                stage.damaged(&error);
-                cluster.forget();
-                world.clock.sleep(PAUSE).await;
+                ctx.record_corruption(&error);
+                cluster.invalidate_cache();
+                world.clock.sleep(RETRY_BACKOFF).await;
             }
         }
     }
 }
 
 /// Reads all records of all partitions, and the positions of all groups.
-pub(super) async fn everything(world: &World, stage: &Stage) {
-    let admin = Admin::new(stage.cluster(world, PATIENCE));
+pub(super) async fn read_all(world: &World, ctx: &ClientContext) {
+    let admin = Admin::new(ctx.cluster(world, RETRY_TIME));
     for group in GROUPS {
-        while group::positions(&admin, stage, group).await.is_err() {
-            world.clock.sleep(PAUSE).await;
+        while group::fetch_offsets(&admin, ctx, group).await.is_err() {
+            world.clock.sleep(RETRY_BACKOFF).await;
         }
     }
     for (topic, _) in TOPICS {
         for partition in partitions(topic) {
-            while let Err(error) = whole(&admin, stage, &partition).await {
-                if stage.damaged(&error) {
+            while let Err(error) = record_final_log(&admin, ctx, &partition).await {
+                if ctx.record_corruption(&error) {
                     // It will not get better: what is missing is what the checks find.
                     break;
                 }
-                world.clock.sleep(PAUSE).await;
+                world.clock.sleep(RETRY_BACKOFF).await;
             }
         }
     }
@@ -96,45 +105,54 @@ pub(super) async fn everything(world: &World, stage: &Stage) {
 
 /// Reads a partition that no client of the storm reads, such as those of the groups' offsets, for what its
 /// leader finds on the way.
-pub(super) async fn through(world: &World, stage: &Stage, of: &Partition) {
-    let admin = Admin::new(stage.cluster(world, PATIENCE));
-    while let Err(error) = each(&admin, of, |_| {}).await {
-        if stage.damaged(&error) {
+pub(super) async fn scan(world: &World, ctx: &ClientContext, target: &Partition) {
+    let admin = Admin::new(ctx.cluster(world, RETRY_TIME));
+    while let Err(error) = for_each_record(&admin, target, |_| {}).await {
+        if ctx.record_corruption(&error) {
             break;
         }
-        world.clock.sleep(PAUSE).await;
+        world.clock.sleep(RETRY_BACKOFF).await;
     }
 }
 
-async fn whole(admin: &Admin, stage: &Stage, of: &Partition) -> Result<(), Error> {
+async fn record_final_log(
+    admin: &Admin,
+    ctx: &ClientContext,
+    target: &Partition,
+) -> Result<(), Error> {
     let mut records = Vec::new();
-    let start = each(admin, of, |record| records.extend(stage.served(record))).await?;
-    let partition = partition(&of.topic, of.index);
-    stage.record(Event::Final { partition, start, records });
+    let start =
+        for_each_record(admin, target, |record| records.extend(ctx.decode_record(record))).await?;
+    let partition = partition(&target.topic, target.index);
+    ctx.record(Event::Final { partition, start, records });
     Ok(())
 }
 
 /// Reads all that is there now; gives where it begins.
-async fn each(
+async fn for_each_record(
     admin: &Admin,
-    of: &Partition,
-    mut take: impl FnMut(&ConsumedRecord),
+    target: &Partition,
+    mut visit: impl FnMut(&ConsumedRecord),
 ) -> Result<i64, Error> {
-    let one = topic_partition(of);
-    let start = bound(admin, OffsetAt::Earliest, &one).await?;
-    let end = bound(admin, OffsetAt::Latest, &one).await?;
+    let key = topic_partition(target);
+    let start = list_offset(admin, OffsetSpec::Earliest, &key).await?;
+    let end = list_offset(admin, OffsetSpec::Latest, &key).await?;
     let mut consumer = Consumer::new(admin.cluster().clone(), options());
-    consumer.assign(BTreeMap::from([(one.clone(), start)]));
-    while consumer.positions()[&one] < end {
-        consumer.poll().await?.iter().for_each(&mut take);
+    consumer.assign(BTreeMap::from([(key.clone(), start)]));
+    while consumer.positions()[&key] < end {
+        consumer.poll().await?.iter().for_each(&mut visit);
     }
     Ok(start)
 }
 
-async fn bound(admin: &Admin, at: OffsetAt, of: &TopicPartition) -> Result<i64, Error> {
-    let one = BTreeSet::from([of.clone()]);
-    let offsets = admin.list_offsets(at, &one, Isolation::Uncommitted).await?;
-    let found = offsets.get(of).map(|found| found.offset);
+async fn list_offset(
+    admin: &Admin,
+    spec: OffsetSpec,
+    target: &TopicPartition,
+) -> Result<i64, Error> {
+    let key = BTreeSet::from([target.clone()]);
+    let offsets = admin.list_offsets(spec, &key, Isolation::Uncommitted).await?;
+    let listed = offsets.get(target).map(|listed| listed.offset);
     // A topic that is not there is found missing by what is not read of it.
-    Ok(found.unwrap_or(0))
+    Ok(listed.unwrap_or(0))
 }

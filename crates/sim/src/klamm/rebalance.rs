@@ -18,10 +18,10 @@ use wire::{ErrorCode, Message, Request, Str, Uuid};
 use world::World;
 use world::simulated::Simulation;
 
-use super::{PAUSE, Stage, draw, draw_millis};
-use crate::checks::groups::{GROUPS, Holding, PARTITIONS, WORKERS, convergence};
+use super::{ClientContext, RETRY_BACKOFF, draw, draw_millis};
+use crate::checks::groups::{GROUPS, Ownership, PARTITIONS, WORKERS, convergence};
 use crate::history::Event;
-use crate::storm::SharedHistory;
+use crate::runner::SharedHistory;
 
 const PHASE_SECONDS: u64 = 18;
 const TOPIC: &str = "events";
@@ -39,15 +39,15 @@ pub(super) const SETTINGS: &[(&str, &str)] = &[
     ("group.streams.initial.rebalance.delay.ms", "500"),
 ];
 
-pub(super) fn start(simulation: &Simulation, stage: &Rc<Stage>) {
+pub(super) fn start(simulation: &Simulation, ctx: &Rc<ClientContext>) {
     simulation
-        .start(simulation.add_host("admin"), |world| Box::pin(grow_topic(world, Rc::clone(stage))));
+        .start(simulation.add_host("admin"), |world| Box::pin(grow_topic(world, Rc::clone(ctx))));
     for group in GROUPS {
         for index in 0..WORKERS {
             simulation.start(simulation.add_host(&format!("{group}-{index}")), |world| {
-                let cluster = stage.cluster(&world, Duration::ZERO);
-                let (simulation, stage) = (simulation.clone(), Rc::clone(stage));
-                Box::pin(Worker { world, simulation, stage, cluster, group, index }.run())
+                let cluster = ctx.cluster(&world, Duration::ZERO);
+                let (simulation, ctx) = (simulation.clone(), Rc::clone(ctx));
+                Box::pin(Worker { world, simulation, ctx, cluster, group, index }.run())
             });
         }
     }
@@ -55,7 +55,7 @@ pub(super) fn start(simulation: &Simulation, stage: &Rc<Stage>) {
 
 pub(super) async fn finish(simulation: Simulation, history: SharedHistory) {
     for _ in 0..CONVERGE_SECONDS {
-        if convergence(&history.borrow(), simulation.elapsed()).broken.is_empty() {
+        if convergence(&history.borrow(), simulation.elapsed()).violations.is_empty() {
             break;
         }
         simulation.sleep(Duration::from_secs(1)).await;
@@ -63,15 +63,15 @@ pub(super) async fn finish(simulation: Simulation, history: SharedHistory) {
     history.borrow_mut().record(Event::GroupsEnd(simulation.elapsed()));
 }
 
-async fn grow_topic(world: World, stage: Rc<Stage>) {
-    let admin = Admin::new(stage.cluster(&world, Duration::ZERO));
-    let topic = stage.topic(TOPIC, PARTITIONS - 3);
+async fn grow_topic(world: World, ctx: Rc<ClientContext>) {
+    let admin = Admin::new(ctx.cluster(&world, Duration::ZERO));
+    let topic = ctx.topic(TOPIC, PARTITIONS - 3);
     while admin
         .create_topic(&topic, false)
         .await
         .is_err_and(|it| it.code() != Some(ErrorCode::TopicAlreadyExists))
     {
-        world.clock.sleep(5 * PAUSE).await;
+        world.clock.sleep(5 * RETRY_BACKOFF).await;
     }
     world.clock.sleep(draw_millis(&world, "growth", 30_000)).await;
     while admin
@@ -79,14 +79,14 @@ async fn grow_topic(world: World, stage: Rc<Stage>) {
         .await
         .is_err_and(|it| it.code() != Some(ErrorCode::InvalidPartitions))
     {
-        world.clock.sleep(5 * PAUSE).await;
+        world.clock.sleep(5 * RETRY_BACKOFF).await;
     }
 }
 
 struct Worker {
     world: World,
     simulation: Simulation,
-    stage: Rc<Stage>,
+    ctx: Rc<ClientContext>,
     cluster: Cluster,
     group: &'static str,
     index: usize,
@@ -113,54 +113,54 @@ fn check(code: i16) -> Outcome {
     if code == 0 { Ok(()) } else { Err(ErrorCode::from_number(code).expect("a known code")) }
 }
 
-fn embedded(message: &impl Message) -> Bytes {
+fn encode_with_version(message: &impl Message) -> Bytes {
     [&[0, 0][..], &message.to_bytes(0).expect("it is small")].concat().into()
 }
 
 impl Worker {
     async fn run(self) {
-        for life in 0u32.. {
-            self.live(life).await;
+        for incarnation in 0u32.. {
+            self.run_member(incarnation).await;
             self.world.clock.sleep(draw_millis(&self.world, "absence", 2000)).await;
         }
     }
 
-    fn chance(&self, concern: &'static str, one_in: u64) -> bool {
-        draw(&self.world, concern, one_in) == 0
+    fn chance(&self, stream: &'static str, one_in: u64) -> bool {
+        draw(&self.world, stream, one_in) == 0
     }
 
-    fn report(&self, partitions: &BTreeSet<i32>, until: Duration) {
+    fn report(&self, partitions: &BTreeSet<i32>, session_deadline: Duration) {
         let (partitions, at) = (partitions.clone(), self.simulation.elapsed());
-        self.stage.record(Event::Holds(Holding {
+        self.ctx.record(Event::GroupOwnership(Ownership {
             group: self.group,
             worker: self.index,
             partitions,
             at,
-            until,
+            until: session_deadline,
         }));
     }
 
-    async fn ask<R: Request>(&self, request: &R) -> Outcome<R::Response> {
+    async fn call<R: Request>(&self, request: &R) -> Outcome<R::Response> {
         let response =
-            self.cluster.ask_coordinator(self.group, request, SESSION + SESSION / 4).await;
+            self.cluster.send_to_coordinator(self.group, request, SESSION + SESSION / 4).await;
         response.map_err(|_| ErrorCode::NetworkException)
     }
 
     /// Runs one member. After the last fault it stays, unless it is fenced.
-    async fn live(&self, life: u32) {
+    async fn run_member(&self, incarnation: u32) {
         let phase = self.simulation.seed() + self.simulation.elapsed().as_secs() / PHASE_SECONDS;
         let is_classic =
             self.group == GROUPS[0] && phase.is_multiple_of(2) != self.chance("protocol", 10);
         let mut member = Member::default();
         if !is_classic {
-            member.id = format!("{}-{life}", self.index).into();
+            member.id = format!("{}-{incarnation}", self.index).into();
             member.instance_id = self.chance("static", 3).then(|| self.index.to_string().into());
         }
         let end = self.simulation.elapsed() + draw_millis(&self.world, "life", 12_000);
         let is_healed =
-            || self.stage.history.borrow().events().any(|(_, it)| matches!(it, Event::Healed));
+            || self.ctx.history.borrow().events().any(|(_, it)| matches!(it, Event::Healed));
         while self.simulation.elapsed() < end || is_healed() {
-            let until = self.simulation.elapsed() + SESSION;
+            let session_deadline = self.simulation.elapsed() + SESSION;
             let result = if is_classic {
                 self.classic(&mut member).await
             } else {
@@ -172,18 +172,21 @@ impl Worker {
                         member.owned.clear();
                     }
                     member.owned.extend(&member.assigned);
-                    self.report(&member.owned, until);
+                    self.report(&member.owned, session_deadline);
                 }
                 Err(ErrorCode::RebalanceInProgress | ErrorCode::MemberIdRequired) => {
                     member.reported = None;
                 }
                 Err(code) if code.is_retriable() => {
                     member.reported.take_if(|_| !is_classic);
-                    self.cluster.forget();
+                    self.cluster.invalidate_cache();
                 }
                 Err(_) => break,
             }
-            self.world.clock.sleep(PAUSE + draw_millis(&self.world, "heartbeat", 700)).await;
+            self.world
+                .clock
+                .sleep(RETRY_BACKOFF + draw_millis(&self.world, "heartbeat", 700))
+                .await;
         }
         self.report(&BTreeSet::new(), Duration::ZERO);
         // The others leave by their session timeout, as does a member whose request fails.
@@ -220,7 +223,7 @@ impl Worker {
                 }),
                 ..Default::default()
             };
-            let response = self.ask(&request).await?;
+            let response = self.call(&request).await?;
             check(response.error_code)?;
             member.epoch = response.member_epoch;
             if let Some(topics) = response.assignment.map(|it| it.topic_partitions) {
@@ -245,7 +248,7 @@ impl Worker {
                     .map(|partitions| vec![TaskIds { partitions, ..Default::default() }]),
                 ..Default::default()
             };
-            let response = self.ask(&request).await?;
+            let response = self.call(&request).await?;
             check(response.error_code)?;
             member.epoch = response.member_epoch;
             if let Some(tasks) = response.active_tasks {
@@ -280,11 +283,11 @@ impl Worker {
             generation_id: member.epoch,
             ..Default::default()
         };
-        check(self.ask(&request).await?.error_code)
+        check(self.call(&request).await?.error_code)
     }
 
     async fn join(&self, member: &mut Member) -> Outcome {
-        let metadata = embedded(&ConsumerProtocolSubscription {
+        let metadata = encode_with_version(&ConsumerProtocolSubscription {
             topics: vec![TOPIC.into()],
             ..Default::default()
         });
@@ -301,7 +304,7 @@ impl Worker {
             }],
             ..Default::default()
         };
-        let joined = self.ask(&request).await?;
+        let joined = self.call(&request).await?;
         if !joined.member_id.is_empty() {
             member.id = joined.member_id;
         }
@@ -309,17 +312,19 @@ impl Worker {
         member.epoch = joined.generation_id;
         member.led_partitions =
             if joined.members.is_empty() { None } else { Some(self.partition_count().await?) };
-        let mut shares: BTreeMap<Str, Vec<i32>> = BTreeMap::new();
+        let mut partitions_by_member: BTreeMap<Str, Vec<i32>> = BTreeMap::new();
         for (index, owner) in
             (0..member.led_partitions.unwrap_or(0)).zip(joined.members.iter().cycle())
         {
-            shares.entry(owner.member_id.clone()).or_default().push(index);
+            partitions_by_member.entry(owner.member_id.clone()).or_default().push(index);
         }
-        let assignments = shares.into_iter().map(|(member_id, partitions)| {
+        let assignments = partitions_by_member.into_iter().map(|(member_id, partitions)| {
             let assigned_partitions =
                 vec![TopicPartition { topic: TOPIC.into(), partitions, ..Default::default() }];
-            let assignment =
-                embedded(&ConsumerProtocolAssignment { assigned_partitions, ..Default::default() });
+            let assignment = encode_with_version(&ConsumerProtocolAssignment {
+                assigned_partitions,
+                ..Default::default()
+            });
             SyncGroupRequestAssignment { member_id, assignment, ..Default::default() }
         });
         let request = wire::SyncGroupRequest {
@@ -329,15 +334,16 @@ impl Worker {
             assignments: assignments.collect(),
             ..Default::default()
         };
-        let synced = self.ask(&request).await?;
+        let synced = self.call(&request).await?;
         check(synced.error_code)?;
         member.assigned.clear();
         if !synced.assignment.is_empty() {
-            let own = ConsumerProtocolAssignment::decode_exact(synced.assignment.slice(2..), 0)
-                .expect("a valid assignment");
+            let assignment =
+                ConsumerProtocolAssignment::decode_exact(synced.assignment.slice(2..), 0)
+                    .expect("a valid assignment");
             member
                 .assigned
-                .extend(own.assigned_partitions.into_iter().flat_map(|it| it.partitions));
+                .extend(assignment.assigned_partitions.into_iter().flat_map(|it| it.partitions));
         }
         member.reported = Some(BTreeSet::new());
         Ok(())

@@ -8,7 +8,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Buf;
-use client::admin::OffsetAt;
+use client::admin::OffsetSpec;
 use client::{
     Admin, Cluster, ConsumedRecord, Consumer, ConsumerOptions, Error, Isolation, TopicPartition,
     TransactionOptions, TransactionalProducer,
@@ -20,7 +20,7 @@ use world::World;
 use world::clock::LocalFuture;
 use world::simulated::Simulation;
 
-use super::{ORDERS, PAUSE, Stage, VIEWS, draw, draw_millis, moves, partition};
+use super::{ClientContext, ORDERS, RETRY_BACKOFF, VIEWS, draw, draw_millis, moves, partition};
 use crate::faults::Schedule;
 use crate::history::Event;
 use crate::txn_history::{BATCH, OUTPUTS, Txn, TxnEvent, WORKERS};
@@ -39,26 +39,26 @@ const TIMEOUT_MS: i32 = 2500;
 const RETRY_FOR: Duration = Duration::from_secs(4);
 
 /// Starts the clients.
-pub(super) fn start(simulation: &Simulation, stage: &Rc<Stage>) {
-    let start = |name: &str, work: &dyn Fn(World, Rc<Stage>) -> LocalFuture<()>| {
-        simulation.start(simulation.add_host(name), |world| work(world, Rc::clone(stage)));
+pub(super) fn start(simulation: &Simulation, ctx: &Rc<ClientContext>) {
+    let start = |name: &str, work: &dyn Fn(World, Rc<ClientContext>) -> LocalFuture<()>| {
+        simulation.start(simulation.add_host(name), |world| work(world, Rc::clone(ctx)));
     };
-    let schedule = Schedule::draw(&mut simulation.random("faults"), stage.brokers);
-    let needs_fsync = stage.brokers == 1 || schedule.may_lose_unflushed();
-    start("admin", &|world, stage| Box::pin(administer(world, stage, needs_fsync)));
+    let schedule = Schedule::generate(&mut simulation.random("faults"), ctx.brokers);
+    let needs_fsync = ctx.brokers == 1 || schedule.may_lose_unflushed();
+    start("admin", &|world, ctx| Box::pin(administer(world, ctx, needs_fsync)));
     for worker in 0..WORKERS {
-        start(&format!("worker-{worker}"), &|world, stage| Box::pin(work(world, stage, worker)));
+        start(&format!("worker-{worker}"), &|world, ctx| Box::pin(work(world, ctx, worker)));
     }
-    start("one-off", &|world, stage| Box::pin(misbehave(world, stage)));
-    start("reader", &|world, stage| Box::pin(follow(world, stage)));
+    start("one-off", &|world, ctx| Box::pin(run_one_off_producers(world, ctx)));
+    start("reader", &|world, ctx| Box::pin(tail_outputs(world, ctx)));
 }
 
 /// Creates the topics, then keeps moving their partitions and those of the coordinators.
-async fn administer(world: World, stage: Rc<Stage>, needs_fsync: bool) {
-    let admin = Admin::new(stage.cluster(&world, Duration::ZERO));
+async fn administer(world: World, ctx: Rc<ClientContext>, needs_fsync: bool) {
+    let admin = Admin::new(ctx.cluster(&world, Duration::ZERO));
     let durability = if needs_fsync { "fsync" } else { "replicated" };
     for (name, partitions, policy) in [(ORDERS, 2, "delete"), (VIEWS, 1, "compact")] {
-        let mut topic = stage.topic(name, partitions);
+        let mut topic = ctx.topic(name, partitions);
         topic.configs.insert("klamm.durability".to_owned(), durability.to_owned());
         topic.configs.insert("cleanup.policy".to_owned(), policy.to_owned());
         while admin
@@ -66,14 +66,14 @@ async fn administer(world: World, stage: Rc<Stage>, needs_fsync: bool) {
             .await
             .is_err_and(|error| error.code() != Some(ErrorCode::TopicAlreadyExists))
         {
-            world.clock.sleep(PAUSE).await;
+            world.clock.sleep(RETRY_BACKOFF).await;
         }
     }
-    if stage.brokers > 1 {
+    if ctx.brokers > 1 {
         let internal = [(CONSUMER_OFFSETS, 0), (TRANSACTION_STATE, 0), (TRANSACTION_STATE, 1)];
         let all =
             PARTITIONS.into_iter().chain(internal).map(|(topic, index)| partition(topic, index));
-        moves::shuffle_among(world, stage, all.collect()).await;
+        moves::shuffle_among(world, ctx, all.collect()).await;
     }
 }
 
@@ -86,8 +86,8 @@ fn input_of(worker: u32) -> TopicPartition {
     output(worker as usize)
 }
 
-fn record(stage: &Stage, event: TxnEvent) {
-    stage.record(Event::Transaction(event));
+fn record(ctx: &ClientContext, event: TxnEvent) {
+    ctx.record(Event::Transaction(event));
 }
 
 fn batch(world: &World, txn: Txn) -> Vec<NewRecord> {
@@ -107,9 +107,9 @@ struct Producers {
 }
 
 impl Producers {
-    fn new(world: &World, stage: &Stage) -> Self {
+    fn new(world: &World, ctx: &ClientContext) -> Self {
         // Version 1 does not retry: the first EndTxn could arrive late and end the next transaction (KIP-890).
-        Self { v1: stage.cluster(world, Duration::ZERO), v2: stage.cluster(world, RETRY_FOR) }
+        Self { v1: ctx.cluster(world, Duration::ZERO), v2: ctx.cluster(world, RETRY_FOR) }
     }
 
     async fn start(&self, id: &str) -> TransactionalProducer {
@@ -120,18 +120,18 @@ impl Producers {
             let options = TransactionOptions { id: id.to_owned(), timeout_ms: TIMEOUT_MS, is_v2 };
             match TransactionalProducer::init(cluster.clone(), options).await {
                 Ok(producer) => return producer,
-                Err(_) => world.clock.sleep(4 * PAUSE).await,
+                Err(_) => world.clock.sleep(4 * RETRY_BACKOFF).await,
             }
         }
     }
 }
 
-async fn work(world: World, stage: Rc<Stage>, worker: u32) {
-    let (producers, id) = (Producers::new(&world, &stage), format!("worker-{worker}"));
+async fn work(world: World, ctx: Rc<ClientContext>, worker: u32) {
+    let (producers, id) = (Producers::new(&world, &ctx), format!("worker-{worker}"));
     let mut producer = producers.start(&id).await;
     loop {
         let attempt = async {
-            let txn = write(&world, &stage, &mut producer, worker).await?;
+            let txn = write(&world, &ctx, &mut producer, worker).await?;
             match draw(&world, "ending", 10) {
                 0 | 1 => producer.abort().await?,
                 2 => {
@@ -139,13 +139,13 @@ async fn work(world: World, stage: Rc<Stage>, worker: u32) {
                     // The successor has a transaction open, which the old instance must not join or end.
                     producer.send(&output(0), &batch(&world, txn)).await?;
                     let wrote = old.send(&output(1), &batch(&world, txn)).await.is_ok();
-                    record(&stage, TxnEvent::Zombie(txn, wrote || old.commit().await.is_ok()));
+                    record(&ctx, TxnEvent::Zombie(txn, wrote || old.commit().await.is_ok()));
                     producer.abort().await?;
                 }
                 _ => {
-                    record(&stage, TxnEvent::Committing(txn));
+                    record(&ctx, TxnEvent::Committing(txn));
                     producer.commit().await?;
-                    record(&stage, TxnEvent::Committed(txn));
+                    record(&ctx, TxnEvent::Committed(txn));
                 }
             }
             Ok::<_, Error>(())
@@ -163,20 +163,20 @@ async fn work(world: World, stage: Rc<Stage>, worker: u32) {
 /// Makes all writes of a worker's next transaction.
 async fn write(
     world: &World,
-    stage: &Stage,
+    ctx: &ClientContext,
     producer: &mut TransactionalProducer,
     worker: u32,
 ) -> Result<Txn, Error> {
     let offset = loop {
         match producer.stable_offset(GROUP, &input_of(worker)).await {
             Err(error) if error.code() == Some(ErrorCode::UnstableOffsetCommit) => {
-                world.clock.sleep(PAUSE).await;
+                world.clock.sleep(RETRY_BACKOFF).await;
             }
             result => break result?.unwrap_or(0),
         }
     };
     let txn = Txn {
-        number: stage.next_producer(),
+        number: ctx.next_producer(),
         worker,
         input: u32::try_from(offset).expect("a run is short"),
     };
@@ -189,11 +189,11 @@ async fn write(
 }
 
 /// Uses each transactional id once, so that only the brokers can end what it leaves open.
-async fn misbehave(world: World, stage: Rc<Stage>) {
-    let producers = Producers::new(&world, &stage);
+async fn run_one_off_producers(world: World, ctx: Rc<ClientContext>) {
+    let producers = Producers::new(&world, &ctx);
     loop {
         world.clock.sleep(draw_millis(&world, "pace", 10_000)).await;
-        let number = stage.next_producer();
+        let number = ctx.next_producer();
         let mut producer = producers.start(&format!("one-off-{number}")).await;
         // It uses the key of a committed record, which compaction must keep.
         let records = batch(&world, Txn { number, worker: 0, input: 0 });
@@ -211,22 +211,24 @@ async fn misbehave(world: World, stage: Rc<Stage>) {
     }
 }
 
-async fn follow(world: World, stage: Rc<Stage>) {
-    let cluster = stage.cluster(&world, Duration::ZERO);
+async fn tail_outputs(world: World, ctx: Rc<ClientContext>) {
+    let cluster = ctx.cluster(&world, Duration::ZERO);
     let mut consumer = Consumer::new(cluster.clone(), ConsumerOptions::default());
     consumer.assign((0..OUTPUTS).map(|index| (output(index), 0)).collect());
     loop {
-        for read in consumer.poll().await.inspect_err(|_| cluster.forget()).unwrap_or_default() {
+        for read in
+            consumer.poll().await.inspect_err(|_| cluster.invalidate_cache()).unwrap_or_default()
+        {
             let index = PARTITIONS.iter().position(|it| *it == (&read.topic, read.partition));
-            record(&stage, TxnEvent::Read(index.expect("it was assigned"), decode(&read)));
+            record(&ctx, TxnEvent::Read(index.expect("it was assigned"), decode(&read)));
         }
         world.clock.sleep(draw_millis(&world, "pace", 2000)).await;
     }
 }
 
 /// Waits for open transactions to time out, then reads all outputs and offsets.
-pub(super) async fn audit(world: World, stage: Rc<Stage>) {
-    let admin = Admin::new(stage.cluster(&world, Duration::from_secs(60)));
+pub(super) async fn audit(world: World, ctx: Rc<ClientContext>) {
+    let admin = Admin::new(ctx.cluster(&world, Duration::from_secs(60)));
     let mut open = Vec::new();
     for _ in 0..40 {
         world.clock.sleep(Duration::from_secs(1)).await;
@@ -235,9 +237,9 @@ pub(super) async fn audit(world: World, stage: Rc<Stage>) {
             break;
         }
     }
-    record(&stage, TxnEvent::LeftOpen(open));
-    while read_results(&admin, &stage).await.is_err() {
-        world.clock.sleep(PAUSE).await;
+    record(&ctx, TxnEvent::LeftOpen(open));
+    while read_results(&admin, &ctx).await.is_err() {
+        world.clock.sleep(RETRY_BACKOFF).await;
     }
 }
 
@@ -245,16 +247,16 @@ async fn still_open(admin: &Admin) -> Result<Vec<String>, Error> {
     let mut listed = admin.list_transactions(&[]).await?;
     listed.retain(|it| it.state == "Ongoing" || it.state.starts_with("Prepare"));
     let mut open: Vec<_> = listed.iter().map(|it| format!("{it:?}")).collect();
-    admin.cluster().forget();
+    admin.cluster().invalidate_cache();
     for partition in (0..OUTPUTS).map(output).chain([TopicPartition::new(CONSUMER_OFFSETS, 0)]) {
         open.extend(admin.open_transactions(&partition).await?.iter().map(|it| format!("{it:?}")));
     }
     Ok(open)
 }
 
-async fn read_results(admin: &Admin, stage: &Stage) -> Result<(), Error> {
+async fn read_results(admin: &Admin, ctx: &ClientContext) -> Result<(), Error> {
     let all = (0..OUTPUTS).map(output).collect();
-    let ends = admin.offsets_or_end(OffsetAt::Latest, &all, Isolation::Committed).await?;
+    let ends = admin.offsets_or_end(OffsetSpec::Latest, &all, Isolation::Committed).await?;
     for index in 0..OUTPUTS {
         let (partition, mut records) = (output(index), Vec::new());
         // Small fetches also start and end inside transactions.
@@ -264,12 +266,12 @@ async fn read_results(admin: &Admin, stage: &Stage) -> Result<(), Error> {
         while Some(&consumer.positions()[&partition]) < ends.get(&partition) {
             records.extend(consumer.poll().await?.iter().map(decode));
         }
-        record(stage, TxnEvent::Final(index, records));
+        record(ctx, TxnEvent::Final(index, records));
     }
     let offsets = admin.fetch_offsets(GROUP).await?;
     for worker in 0..WORKERS {
         let offset = offsets.get(&input_of(worker)).map_or(0, |it| it.offset);
-        record(stage, TxnEvent::FinalOffset(worker, offset));
+        record(ctx, TxnEvent::FinalOffset(worker, offset));
     }
     Ok(())
 }

@@ -1,24 +1,29 @@
 //! A whole broker with its clients is a function of the seed: run twice, it tells the same story.
 
 use sim::klamm::{Klamm, Workload};
-use sim::panics::Panics;
-use sim::storm::{self, Outcome};
+use sim::panics::PanicRecorder;
+use sim::runner::{self, Outcome};
 
 /// Enough for a whole run, so that a difference can be named.
-const TRACE_LINES_MAX: usize = 500_000;
+const MAX_TRACE_LINES: usize = 500_000;
 
 #[test]
-fn a_seed_is_one_story_of_a_whole_broker() {
-    let panics = Panics::listen();
-    let run = |seed| storm::run(&Klamm::new(1), seed, TRACE_LINES_MAX, &panics);
+fn same_seed_produces_the_same_trace_with_a_real_broker() {
+    let panics = PanicRecorder::install();
+    let run = |seed| runner::run(&Klamm::new(1), seed, MAX_TRACE_LINES, &panics);
     for seed in [5, 6] {
-        let (one, two): (Outcome, Outcome) = (run(seed), run(seed));
-        assert_eq!(one.broken, [], "seed {seed}");
-        assert!(one.counts(), "seed {seed}: {:?}, {} acknowledged", one.elapsed, one.acked);
-        assert_eq!(one.trace.first_difference(&two.trace), None, "seed {seed}");
+        let (first, second): (Outcome, Outcome) = (run(seed), run(seed));
+        assert_eq!(first.violations, [], "seed {seed}");
+        assert!(
+            first.is_significant(),
+            "seed {seed}: {:?}, {} acknowledged",
+            first.elapsed,
+            first.acked
+        );
+        assert_eq!(first.trace.first_difference(&second.trace), None, "seed {seed}");
     }
-    let (one, other) = (run(5), run(6));
-    assert!(one.trace.first_difference(&other.trace).is_some(), "two seeds, two stories");
+    let (first, other) = (run(5), run(6));
+    assert!(first.trace.first_difference(&other.trace).is_some(), "two seeds, two stories");
 }
 
 #[test]
@@ -42,12 +47,12 @@ fn the_recovery_workload_is_deterministic_and_keeps_its_properties() {
 }
 
 fn check(workload: Workload) {
-    let panics = Panics::listen();
+    let panics = PanicRecorder::install();
     let run =
-        |seed, lines| storm::run(&Klamm::new(3).with_workload(workload), seed, lines, &panics);
+        |seed, lines| runner::run(&Klamm::new(3).with_workload(workload), seed, lines, &panics);
     for seed in 0..12 {
-        assert_eq!(run(seed, 0).broken, [], "seed {seed}");
+        assert_eq!(run(seed, 0).violations, [], "seed {seed}");
     }
-    let (first, second) = (run(1, TRACE_LINES_MAX), run(1, TRACE_LINES_MAX));
+    let (first, second) = (run(1, MAX_TRACE_LINES), run(1, MAX_TRACE_LINES));
     assert_eq!(first.trace.first_difference(&second.trace), None);
 }

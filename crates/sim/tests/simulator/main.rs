@@ -1,4 +1,4 @@
 //! Tests of the simulator itself. They share one executable, because each one links the broker.
 
 mod determinism;
-mod frame;
+mod toy_system;

@@ -9,7 +9,7 @@ use world::{Disk, File, OpenMode};
 
 use crate::error::{FlushError, is_full};
 use crate::log_dir::Checkpoint;
-use crate::segment::index::Unwritten;
+use crate::segment::index::PendingWrite;
 use crate::segment::mirror;
 use crate::segment::name;
 
@@ -25,28 +25,28 @@ pub struct FlushJob {
     pub(crate) evictions: Vec<(Arc<dyn File>, u64)>,
     pub(crate) snapshots: Vec<(Offset, Vec<u8>)>,
     pub(crate) epochs: Option<String>,
-    pub(crate) sync_names: bool,
+    pub(crate) sync_dir: bool,
     pub(crate) sync_parent: bool,
-    pub(crate) ticket: FlushTicket,
+    pub(crate) receipt: FlushReceipt,
 }
 
 /// What is added to an index file, and whether it must survive a power loss.
 pub(crate) struct IndexWrite {
     pub path: PathBuf,
-    pub unwritten: Option<Unwritten>,
+    pub pending: Option<PendingWrite>,
     pub sync: bool,
 }
 
 impl IndexWrite {
     /// Gives the file, unless the index has no entry and therefore none.
     fn write(&self, disk: &dyn Disk) -> io::Result<Option<Arc<dyn File>>> {
-        if self.unwritten.as_ref().is_some_and(Unwritten::is_empty) {
+        if self.pending.as_ref().is_some_and(PendingWrite::is_empty) {
             mirror::remove(disk, &self.path)?;
             return Ok(None);
         }
         let file = mirror::open(disk, &self.path, OpenMode::Create)?;
-        if let Some(unwritten) = &self.unwritten {
-            unwritten.write(&*file)?;
+        if let Some(pending) = &self.pending {
+            pending.write(&*file)?;
         }
         Ok(Some(file))
     }
@@ -54,19 +54,19 @@ impl IndexWrite {
 
 /// Proof of a flush.
 #[derive(Debug, Default)]
-pub struct FlushTicket {
+pub struct FlushReceipt {
     pub(crate) end: Offset,
-    pub(crate) segments: Vec<SegmentTicket>,
+    pub(crate) segments: Vec<FlushedSegment>,
 }
 
 /// What a flush covered of one segment.
 #[derive(Debug)]
-pub(crate) struct SegmentTicket {
+pub(crate) struct FlushedSegment {
     pub base: Offset,
     pub size: u64,
-    pub offsets: usize,
-    pub times: usize,
-    pub aborted: usize,
+    pub offset_entries: usize,
+    pub time_entries: usize,
+    pub aborted_entries: usize,
     pub indexes_synced: bool,
 }
 
@@ -76,57 +76,61 @@ impl FlushJob {
     /// # Errors
     /// Final, unless there was no room ([`FlushError::is_full`]): tell [`crate::PartitionLog::fail`], and take the
     /// log dir out of service.
-    pub fn run(&mut self) -> Result<FlushTicket, FlushError> {
+    pub fn run(&mut self) -> Result<FlushReceipt, FlushError> {
         let disk = &*self.disk;
         if let Some(topic_id) = self.topic_id {
             let path = self.dir.join(name::PARTITION_METADATA);
-            let written = if disk.exists(&path) {
+            let result = if disk.exists(&path) {
                 sync(disk, &path, None)
             } else {
                 disk.write_atomic(&path, name::metadata_text(topic_id).as_bytes())
             };
-            written.map_err(|error| failed(&path, error))?;
+            result.map_err(|error| flush_error(&path, error))?;
         }
         for index in &self.indexes {
             // The segment may have been removed meanwhile, folder and all.
-            let written = index.write(disk).and_then(|file| match file {
-                Some(file) if index.sync => synced(file.sync_data()),
+            let result = index.write(disk).and_then(|file| match file {
+                Some(file) if index.sync => make_sync_error_fatal(file.sync_data()),
                 _ => Ok(()),
             });
-            forgive_gone(written).map_err(|error| failed(&index.path, error))?;
+            ignore_not_found(result).map_err(|error| flush_error(&index.path, error))?;
         }
         for (path, file) in &self.logs {
-            sync(disk, path, file.as_ref()).map_err(|error| failed(path, error))?;
+            sync(disk, path, file.as_ref()).map_err(|error| flush_error(path, error))?;
         }
-        let has_aborts = |it: &IndexWrite| it.path.extension() == Some(name::TXN_INDEX.as_ref());
-        if !self.snapshots.is_empty() && self.indexes.iter().any(has_aborts) {
+        let is_txn_index = |it: &IndexWrite| it.path.extension() == Some(name::TXN_INDEX.as_ref());
+        if !self.snapshots.is_empty() && self.indexes.iter().any(is_txn_index) {
             // A snapshot must not outlive the directory entry of a transaction index below it.
-            synced(disk.sync_dir(&self.dir)).map_err(|error| failed(&self.dir, error))?;
+            make_sync_error_fatal(disk.sync_dir(&self.dir))
+                .map_err(|error| flush_error(&self.dir, error))?;
         }
         for (offset, bytes) in &self.snapshots {
             let path = name::file(&self.dir, *offset, name::SNAPSHOT);
-            disk.write_atomic(&path, bytes).map_err(|error| failed(&path, error))?;
+            disk.write_atomic(&path, bytes).map_err(|error| flush_error(&path, error))?;
         }
         if let Some(epochs) = &self.epochs {
             let path = self.dir.join(name::EPOCHS);
-            disk.write_atomic(&path, epochs.as_bytes()).map_err(|error| failed(&path, error))?;
+            disk.write_atomic(&path, epochs.as_bytes())
+                .map_err(|error| flush_error(&path, error))?;
         }
-        if self.sync_names {
-            synced(disk.sync_dir(&self.dir)).map_err(|error| failed(&self.dir, error))?;
+        if self.sync_dir {
+            make_sync_error_fatal(disk.sync_dir(&self.dir))
+                .map_err(|error| flush_error(&self.dir, error))?;
         }
         if self.sync_parent
             && let Some(parent) = self.dir.parent()
         {
-            synced(disk.sync_dir(parent)).map_err(|error| failed(parent, error))?;
+            make_sync_error_fatal(disk.sync_dir(parent))
+                .map_err(|error| flush_error(parent, error))?;
         }
         Ok(self.finish())
     }
 
-    fn finish(&mut self) -> FlushTicket {
+    fn finish(&mut self) -> FlushReceipt {
         for (file, len) in self.evictions.drain(..) {
-            file.forget_cached(0, len);
+            file.drop_cached(0, len);
         }
-        std::mem::take(&mut self.ticket)
+        std::mem::take(&mut self.receipt)
     }
 
     /// As [`Self::run`] for many logs of the volume that holds `root`, with two syncs of all of it: where
@@ -134,36 +138,38 @@ impl FlushJob {
     ///
     /// # Errors
     /// As [`Self::run`], for all of them.
-    pub fn run_all(jobs: &mut [Self], root: &Path) -> Result<Vec<FlushTicket>, FlushError> {
+    pub fn run_all(jobs: &mut [Self], root: &Path) -> Result<Vec<FlushReceipt>, FlushError> {
         let Some(disk) = jobs.first().map(|job| Arc::clone(&job.disk)) else {
             return Ok(Vec::new());
         };
         let mut replacements = Vec::new();
         for job in &*jobs {
-            replacements.extend(job.write()?);
+            replacements.extend(job.write_unsynced()?);
         }
         match disk.sync_volume(root) {
             Err(error) if error.kind() == io::ErrorKind::Unsupported => {
                 return jobs.iter_mut().map(Self::run).collect();
             }
-            done => synced(done).map_err(|error| failed(root, error))?,
+            result => make_sync_error_fatal(result).map_err(|error| flush_error(root, error))?,
         }
         // What depends on the logs is seen only now that they are safe.
-        for Replacement { new, path } in &replacements {
-            forgive_gone(disk.rename(new, path)).map_err(|error| failed(path, error))?;
+        for Replacement { temp_path, path } in &replacements {
+            ignore_not_found(disk.rename(temp_path, path))
+                .map_err(|error| flush_error(path, error))?;
         }
         if !replacements.is_empty() {
-            synced(disk.sync_volume(root)).map_err(|error| failed(root, error))?;
+            make_sync_error_fatal(disk.sync_volume(root))
+                .map_err(|error| flush_error(root, error))?;
         }
         Ok(jobs.iter_mut().map(Self::finish).collect())
     }
 
     /// Writes everything and syncs nothing; gives the files that are to replace others once it is synced.
-    fn write(&self) -> Result<Vec<Replacement>, FlushError> {
+    fn write_unsynced(&self) -> Result<Vec<Replacement>, FlushError> {
         let disk = &*self.disk;
         for index in &self.indexes {
-            let written = index.write(disk).map(drop);
-            forgive_gone(written).map_err(|error| failed(&index.path, error))?;
+            let result = index.write(disk).map(drop);
+            ignore_not_found(result).map_err(|error| flush_error(&index.path, error))?;
         }
         let metadata = self.dir.join(name::PARTITION_METADATA);
         let metadata = self
@@ -180,15 +186,15 @@ impl FlushJob {
             .map(|epochs| (self.dir.join(name::EPOCHS), epochs.clone().into_bytes()));
         let mut replacements = Vec::new();
         for (path, bytes) in metadata.into_iter().chain(snapshots).chain(epochs) {
-            let mut new = path.clone().into_os_string();
-            new.push(".tmp");
-            let new = PathBuf::from(new);
-            let written = disk.open(&new, OpenMode::Create).and_then(|file| {
+            let mut temp_path = path.clone().into_os_string();
+            temp_path.push(".tmp");
+            let temp_path = PathBuf::from(temp_path);
+            let result = disk.open(&temp_path, OpenMode::Create).and_then(|file| {
                 file.set_len(0)?;
                 file.write_all_at(&[IoSlice::new(&bytes)], 0)
             });
-            forgive_gone(written).map_err(|error| failed(&path, error))?;
-            replacements.push(Replacement { new, path });
+            ignore_not_found(result).map_err(|error| flush_error(&path, error))?;
+            replacements.push(Replacement { temp_path, path });
         }
         Ok(replacements)
     }
@@ -196,34 +202,34 @@ impl FlushJob {
 
 /// A file that takes the place of another.
 struct Replacement {
-    new: PathBuf,
+    temp_path: PathBuf,
     path: PathBuf,
 }
 
 fn sync(disk: &dyn Disk, path: &Path, file: Option<&Arc<dyn File>>) -> io::Result<()> {
     match file {
-        Some(file) => synced(file.sync_data()),
+        Some(file) => make_sync_error_fatal(file.sync_data()),
         None => {
             let file = disk.open(path, OpenMode::Write);
-            forgive_gone(file.and_then(|file| synced(file.sync_data())))
+            ignore_not_found(file.and_then(|file| make_sync_error_fatal(file.sync_data())))
         }
     }
 }
 
 /// A write that finds no room can be tried again; a sync that found none cannot. The system tells of it once, takes
 /// what it could not write for written, and the next sync succeeds.
-fn synced(result: io::Result<()>) -> io::Result<()> {
+fn make_sync_error_fatal(result: io::Result<()>) -> io::Result<()> {
     result.map_err(|error| if is_full(&error) { io::Error::other(error) } else { error })
 }
 
-fn forgive_gone(result: io::Result<()>) -> io::Result<()> {
+fn ignore_not_found(result: io::Result<()>) -> io::Result<()> {
     match result {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         other => other,
     }
 }
 
-fn failed(path: &Path, source: io::Error) -> FlushError {
+fn flush_error(path: &Path, source: io::Error) -> FlushError {
     FlushError { path: path.to_owned(), source }
 }
 

@@ -17,12 +17,12 @@ mod remove;
 mod rewrite;
 pub(crate) mod write;
 
-pub use compact::{CompactError, CompactJob, Replaced};
-pub use flush::{CloseJob, FlushJob, FlushTicket};
-pub(crate) use flush::{IndexWrite, SegmentTicket};
+pub use compact::{CompactError, CompactJob, SegmentReplacement};
+pub use flush::{CloseJob, FlushJob, FlushReceipt};
+pub(crate) use flush::{FlushedSegment, IndexWrite};
 pub use range::FileRange;
-pub use read::{AbortedSearch, AbortedTransaction, FileRead, TimestampFound, TimestampSearch};
+pub use read::{AbortedSearch, AbortedTransaction, FileRead, TimestampAndOffset, TimestampSearch};
 pub(crate) use read::{ReadFrom, SearchSegment, SegmentPart};
 pub use remove::{RemoveJob, RemovedSegments};
-pub(crate) use rewrite::{Kinds, Old, Rewrite};
+pub(crate) use rewrite::{FileExtensions, SegmentRewriter, SourceSegment};
 pub use write::WriteJob;

@@ -11,7 +11,7 @@ use world::Stream;
 
 use super::FileRead;
 use crate::segment::cache::{CachedFile, ReadCache};
-use crate::swaps::Look;
+use crate::swaps::SwapSnapshot;
 
 /// The most that one call checks and sends.
 const SEND_BYTES_MAX: usize = 1 << 20;
@@ -23,7 +23,7 @@ const COPY_BYTES: usize = 1 << 20;
 pub struct FileRange {
     file: Arc<CachedFile>,
     cache: Arc<ReadCache>,
-    look: Look,
+    swap_snapshot: SwapSnapshot,
     bytes: Range<u64>,
     next_offset: Offset,
     /// A verified read of exactly the same batches.
@@ -63,7 +63,7 @@ impl FileRead {
         };
         if !file.is_resident(run.bytes.start, run.bytes.end - run.bytes.start) {
             // Send what precedes the first evicted page.
-            part.cache.forget_evicted(&**file, &run.bytes);
+            part.cache.invalidate_evicted(&**file, &run.bytes);
             (run, _) = find_run().filter(|(shorter, _)| shorter.bytes.start == run.bytes.start)?;
         }
         let len = run.bytes.end - run.bytes.start;
@@ -73,9 +73,9 @@ impl FileRead {
             (run.offsets.end, usize::try_from(len).ok()?);
         Some(FileRange {
             fallback,
-            file: part.cache.keep(file, &self.files)?,
+            file: part.cache.cache_file(file, &self.file_budget)?,
             cache: Arc::clone(&part.cache),
-            look: self.look.clone(),
+            swap_snapshot: self.swap_snapshot.clone(),
             bytes: run.bytes,
             next_offset: run.offsets.end,
         })
@@ -97,22 +97,22 @@ impl FileRange {
     ///
     /// # Errors
     /// They are corrupt or were truncated. The caller must close the connection.
-    pub fn read_rest(self) -> io::Result<Vec<Bytes>> {
+    pub fn read_remaining(self) -> io::Result<Vec<Bytes>> {
         let len = self.fallback.request.max_bytes;
         let mut sent = len - self.remaining();
-        let mut pieces = self.fallback.run().map_err(io::Error::other)?;
-        if self.look.block_truncation().is_none()
-            || pieces.iter().map(Bytes::len).sum::<usize>() != len
+        let mut chunks = self.fallback.run().map_err(io::Error::other)?;
+        if self.swap_snapshot.block_truncation().is_none()
+            || chunks.iter().map(Bytes::len).sum::<usize>() != len
         {
             return Err(io::Error::other("the log changed during a fetch"));
         }
-        pieces.retain_mut(|piece| {
-            let skipped = sent.min(piece.len());
-            piece.advance(skipped);
+        chunks.retain_mut(|chunk| {
+            let skipped = sent.min(chunk.len());
+            chunk.advance(skipped);
             sent -= skipped;
-            !piece.is_empty()
+            !chunk.is_empty()
         });
-        Ok(pieces)
+        Ok(chunks)
     }
 
     /// Sends a part of the range and returns its length. If the log was truncated, a page evicted or a span dropped, it
@@ -124,7 +124,7 @@ impl FileRange {
     ) -> Poll<io::Result<usize>> {
         let (file, start) = (&*self.file.file, self.bytes.start);
         let len = self.remaining().min(SEND_BYTES_MAX);
-        let Some(_guard) = self.look.block_truncation() else {
+        let Some(_guard) = self.swap_snapshot.block_truncation() else {
             return Poll::Ready(Err(io::Error::other("the log was truncated during a fetch")));
         };
         // Another fetch may have reloaded evicted pages. It drops their spans first, so those are checked last.

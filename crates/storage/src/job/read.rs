@@ -8,32 +8,32 @@ use bytes::Bytes;
 use engine::Offset;
 use engine::log::Epochs;
 use wire::record::Batch;
-use world::buffers::Buffers;
+use world::buffers::BufferPool;
 use world::{Disk, File, OpenMode};
 
 use crate::error::ReadError;
 use crate::partition_log::{ReadRequest, TimestampQuery};
 use crate::segment::cache::{FileBudget, ReadCache};
-use crate::segment::fetch::{Origin, Place, ReadAt, Source};
-use crate::segment::index::{AbortedEntry, EntriesView, OffsetEntry, TimeEntry};
-use crate::segment::largest_timestamp;
-use crate::segment::lookup::Lookup;
-use crate::segment::search::{Wanted, newest};
-use crate::swaps::Look;
+use crate::segment::fetch::{Backend, BatchPosition, ReadAt, SegmentReader};
+use crate::segment::index::{AbortedEntry, IndexView, OffsetEntry, TimeEntry};
+use crate::segment::lookup::IndexLookup;
+use crate::segment::search::{TimestampTarget, max_timestamp_record};
+use crate::segment::searchable_max_timestamp;
+use crate::swaps::SwapSnapshot;
 
 /// A read from a segment. Holds no lock; a segment that goes away meanwhile gives [`ReadError::Gone`].
 #[derive(Clone)]
 pub struct FileRead {
     pub(crate) disk: Arc<dyn Disk>,
-    pub(crate) buffers: Arc<Buffers>,
-    pub(crate) files: Arc<FileBudget>,
+    pub(crate) buffers: Arc<BufferPool>,
+    pub(crate) file_budget: Arc<FileBudget>,
     /// The segment that should hold the first batch; more if it may not.
     pub(crate) parts: Vec<SegmentPart>,
     pub(crate) request: ReadRequest,
     pub(crate) epochs: Epochs,
     /// Whether batches may have been removed from between others.
     pub(crate) has_gaps: bool,
-    pub(crate) look: Look,
+    pub(crate) swap_snapshot: SwapSnapshot,
 }
 
 /// A segment to read from.
@@ -53,17 +53,17 @@ pub(crate) struct SegmentPart {
 #[derive(Clone)]
 pub(crate) enum ReadFrom {
     /// At or before the wanted batch.
-    Place(Place),
+    Position(BatchPosition),
     /// As the index file says for this relative offset.
-    Index(PathBuf, EntriesView<OffsetEntry>, i64),
+    Index(PathBuf, IndexView<OffsetEntry>, i64),
 }
 
 impl FileRead {
-    fn source<'a>(&'a self, part: &'a SegmentPart, read_at: &'a ReadAt<'a>) -> Source<'a> {
-        Source {
-            origin: Origin::File(read_at),
+    fn source<'a>(&'a self, part: &'a SegmentPart, read_at: &'a ReadAt<'a>) -> SegmentReader<'a> {
+        SegmentReader {
+            backend: Backend::File(read_at),
             path: &part.path,
-            end: part.size,
+            size: part.size,
             base: part.base,
             end_offset: part.end,
             is_dense: !self.has_gaps,
@@ -77,20 +77,20 @@ impl FileRead {
     ///
     /// # Errors
     /// [`ReadError::WouldBlock`] when they do: then [`FileRead::run`] it on `Pool::Read`.
-    pub fn try_now(&self) -> Result<Vec<Bytes>, ReadError> {
-        if self.parts.first().is_some_and(|part| part.cache.nothing_fits(&self.request)) {
+    pub fn try_read(&self) -> Result<Vec<Bytes>, ReadError> {
+        if self.parts.first().is_some_and(|part| part.cache.first_batch_exceeds(&self.request)) {
             return Ok(Vec::new());
         }
         for part in &self.parts {
-            let (Some(file), ReadFrom::Place(place)) = (&part.file, &part.read_from) else {
+            let (Some(file), ReadFrom::Position(start)) = (&part.file, &part.read_from) else {
                 return Err(ReadError::WouldBlock);
             };
             let read_at = |buffer: &mut [u8], offset| {
                 part.cache.before_read(&**file, &(offset..offset + buffer.len() as u64));
                 file.read_at_nowait(buffer, offset)
             };
-            if let Some(pieces) = self.source(part, &read_at).fetch(*place, &self.request)? {
-                return Ok(pieces);
+            if let Some(chunks) = self.source(part, &read_at).fetch(*start, &self.request)? {
+                return Ok(chunks);
             }
         }
         Ok(Vec::new())
@@ -101,11 +101,11 @@ impl FileRead {
     /// # Errors
     /// As [`ReadError`] says.
     pub fn run(self) -> Result<Vec<Bytes>, ReadError> {
-        let read = self.read();
+        let result = self.read();
         if let Some(part) = self.parts.iter().find(|part| part.file.is_none()) {
-            self.look.check(&part.path)?;
+            self.swap_snapshot.check(&part.path)?;
         }
-        read
+        result
     }
 
     fn read(&self) -> Result<Vec<Bytes>, ReadError> {
@@ -114,20 +114,29 @@ impl FileRead {
                 Some(file) => Arc::clone(file),
                 None => {
                     let file = open(&*self.disk, &part.path)?;
-                    self.look.check(&part.path)?;
-                    part.cache.keep(&file, &self.files);
+                    self.swap_snapshot.check(&part.path)?;
+                    part.cache.cache_file(&file, &self.file_budget);
                     file
                 }
             };
-            let place = match &part.read_from {
-                ReadFrom::Place(place) => *place,
-                ReadFrom::Index(path, offsets, relative) => {
+            let start = match &part.read_from {
+                ReadFrom::Position(start) => *start,
+                ReadFrom::Index(path, offset_index, relative) => {
                     part.cache.before_lookup(&*file, self.request.from);
                     let (disk, base, size) = (&*self.disk, part.base, part.size);
-                    let lookup =
-                        Lookup { disk, index: path, entries: offsets, log: &*file, base, size };
+                    let lookup = IndexLookup {
+                        disk,
+                        index_path: path,
+                        entries: offset_index,
+                        log: &*file,
+                        base,
+                        size,
+                    };
                     let entry = lookup.floor(*relative);
-                    Place::of(entry.map_err(|error| ReadError::io(&part.path, error))?, base)
+                    BatchPosition::from_index_entry(
+                        entry.map_err(|error| ReadError::io(&part.path, error))?,
+                        base,
+                    )
                 }
             };
 
@@ -135,8 +144,8 @@ impl FileRead {
                 part.cache.before_read(&*file, &(offset..offset + buffer.len() as u64));
                 file.read_at(buffer, offset)
             };
-            if let Some(pieces) = self.source(part, &read_at).fetch(place, &self.request)? {
-                return Ok(pieces);
+            if let Some(chunks) = self.source(part, &read_at).fetch(start, &self.request)? {
+                return Ok(chunks);
             }
         }
         Ok(Vec::new())
@@ -145,7 +154,7 @@ impl FileRead {
 
 /// A record found by its time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct TimestampFound {
+pub struct TimestampAndOffset {
     /// The record's offset.
     pub offset: Offset,
     /// The record's timestamp.
@@ -154,17 +163,17 @@ pub struct TimestampFound {
     pub leader_epoch: i32,
 }
 
-impl TimestampFound {
+impl TimestampAndOffset {
     /// The newer one, if there are two; of two that are as new, the one that comes first in the log.
-    pub fn newer(one: Option<Self>, other: Option<Self>) -> Option<Self> {
-        one.into_iter().chain(other).max_by_key(|it| (it.timestamp, Reverse(it.offset)))
+    pub fn latest_of(a: Option<Self>, b: Option<Self>) -> Option<Self> {
+        a.into_iter().chain(b).max_by_key(|it| (it.timestamp, Reverse(it.offset)))
     }
 }
 
 /// Looks for the record that a [`crate::TimestampQuery`] asks for.
 pub struct TimestampSearch {
     pub(crate) disk: Arc<dyn Disk>,
-    pub(crate) buffers: Arc<Buffers>,
+    pub(crate) buffers: Arc<BufferPool>,
     /// Those that end behind `from`.
     pub(crate) segments: Vec<SearchSegment>,
     pub(crate) query: TimestampQuery,
@@ -172,20 +181,20 @@ pub struct TimestampSearch {
     pub(crate) from: Offset,
     pub(crate) epochs: Epochs,
     pub(crate) has_gaps: bool,
-    pub(crate) look: Look,
+    pub(crate) swap_snapshot: SwapSnapshot,
 }
 
 /// A segment to search by time.
 pub(crate) struct SearchSegment {
-    pub log: PathBuf,
-    pub index: PathBuf,
-    pub time_index: PathBuf,
+    pub log_path: PathBuf,
+    pub offset_index_path: PathBuf,
+    pub time_index_path: PathBuf,
     pub base: Offset,
     pub end: Offset,
     pub size: u64,
-    pub largest: i64,
-    pub offsets: EntriesView<OffsetEntry>,
-    pub times: EntriesView<TimeEntry>,
+    pub max_timestamp: i64,
+    pub offset_index: IndexView<OffsetEntry>,
+    pub time_index: IndexView<TimeEntry>,
 }
 
 impl TimestampSearch {
@@ -194,55 +203,55 @@ impl TimestampSearch {
     ///
     /// # Errors
     /// As [`ReadError`] says.
-    pub fn run(mut self) -> Result<Option<TimestampFound>, ReadError> {
-        let found = self.find();
+    pub fn run(mut self) -> Result<Option<TimestampAndOffset>, ReadError> {
+        let result = self.find();
         if let Some(segment) = self.segments.first() {
-            self.look.check(&segment.log)?;
+            self.swap_snapshot.check(&segment.log_path)?;
         }
-        found
+        result
     }
 
-    fn find(&mut self) -> Result<Option<TimestampFound>, ReadError> {
+    fn find(&mut self) -> Result<Option<TimestampAndOffset>, ReadError> {
         match self.query {
-            TimestampQuery::AtOrAfter(timestamp) => self.first(timestamp),
-            TimestampQuery::From(_) => self.first(i64::MIN),
-            TimestampQuery::Max => self.newest(),
+            TimestampQuery::AtOrAfter(timestamp) => self.find_at_or_after(timestamp),
+            TimestampQuery::From(_) => self.find_at_or_after(i64::MIN),
+            TimestampQuery::Max => self.find_max_timestamp(),
         }
     }
 
-    fn newest(&mut self) -> Result<Option<TimestampFound>, ReadError> {
+    fn find_max_timestamp(&mut self) -> Result<Option<TimestampAndOffset>, ReadError> {
         loop {
-            let numbers = 0..self.segments.len();
-            let newest = numbers.max_by_key(|number| self.segments[*number].largest);
-            let Some(number) = newest else { return Ok(None) };
-            let largest = self.segments[number].largest;
-            if largest < 0 {
+            let indices = 0..self.segments.len();
+            let candidate = indices.max_by_key(|index| self.segments[*index].max_timestamp);
+            let Some(index) = candidate else { return Ok(None) };
+            let max_timestamp = self.segments[index].max_timestamp;
+            if max_timestamp < 0 {
                 return Ok(None);
             }
-            let found = self.first(largest)?;
-            if found.is_some() {
-                return Ok(found);
+            let result = self.find_at_or_after(max_timestamp)?;
+            if result.is_some() {
+                return Ok(result);
             }
             // That was a record below the log's start, a marker, which Kafka's indexes name as well, or what a producer
             // has claimed for a packed batch.
-            let left = self.largest(&self.segments[number])?;
-            self.segments[number].largest = left.min(largest - 1);
+            let actual_max = self.scan_max_timestamp(&self.segments[index])?;
+            self.segments[index].max_timestamp = actual_max.min(max_timestamp - 1);
         }
     }
 
     /// The first record with this timestamp or a later one.
-    fn first(&self, timestamp: i64) -> Result<Option<TimestampFound>, ReadError> {
-        let wanted = Wanted { timestamp, from: self.from };
-        for segment in self.segments.iter().filter(|segment| segment.largest >= timestamp) {
+    fn find_at_or_after(&self, timestamp: i64) -> Result<Option<TimestampAndOffset>, ReadError> {
+        let target = TimestampTarget { timestamp, from: self.from };
+        for segment in self.segments.iter().filter(|segment| segment.max_timestamp >= timestamp) {
             // All batches up to the last one with a smaller largest-so-far are too early.
-            let before = segment
-                .times
-                .floor(&*self.disk, &segment.time_index, timestamp.saturating_sub(1))
-                .map_err(|error| ReadError::io(&segment.time_index, error))?;
+            let floor_entry = segment
+                .time_index
+                .floor(&*self.disk, &segment.time_index_path, timestamp.saturating_sub(1))
+                .map_err(|error| ReadError::io(&segment.time_index_path, error))?;
 
-            let found = self.walk(segment, before, |batch| wanted.find(batch))?;
-            if found.is_some() {
-                return Ok(found);
+            let result = self.find_in_segment(segment, floor_entry, |batch| target.find(batch))?;
+            if result.is_some() {
+                return Ok(result);
             }
         }
         Ok(None)
@@ -250,34 +259,34 @@ impl TimestampSearch {
 
     /// The largest timestamp of a segment's records, from the log's start on: as [`Self::first`] finds them, which
     /// passes over a batch whose header claims less.
-    fn largest(&self, segment: &SearchSegment) -> Result<i64, ReadError> {
-        let mut largest = -1;
-        self.walk(segment, None, |batch| {
-            let claimed = largest_timestamp(batch.header());
-            if claimed > largest
-                && let Some(found) = newest(batch, self.from)
+    fn scan_max_timestamp(&self, segment: &SearchSegment) -> Result<i64, ReadError> {
+        let mut max_timestamp = -1;
+        self.find_in_segment(segment, None, |batch| {
+            let header_max = searchable_max_timestamp(batch.header());
+            if header_max > max_timestamp
+                && let Some(result) = max_timestamp_record(batch, self.from)
             {
-                largest = largest.max(found.timestamp.min(claimed));
+                max_timestamp = max_timestamp.max(result.timestamp.min(header_max));
             }
             None::<()>
         })?;
-        Ok(largest)
+        Ok(max_timestamp)
     }
 
     /// Gives the batches of a segment until `each` has found something: from the one on that holds the offset of
     /// `after`, or the log's start.
-    fn walk<T>(
+    fn find_in_segment<T>(
         &self,
         segment: &SearchSegment,
         after: Option<TimeEntry>,
-        each: impl FnMut(&Batch<'_>) -> Option<T>,
+        visit: impl FnMut(&Batch<'_>) -> Option<T>,
     ) -> Result<Option<T>, ReadError> {
-        let file = open(&*self.disk, &segment.log)?;
+        let file = open(&*self.disk, &segment.log_path)?;
         let read_at = |buffer: &mut [u8], offset| file.read_at(buffer, offset);
-        let source = Source {
-            origin: Origin::File(&read_at),
-            path: &segment.log,
-            end: segment.size,
+        let source = SegmentReader {
+            backend: Backend::File(&read_at),
+            path: &segment.log_path,
+            size: segment.size,
             base: segment.base,
             end_offset: segment.end,
             is_dense: !self.has_gaps,
@@ -285,22 +294,27 @@ impl TimestampSearch {
             buffers: &self.buffers,
             cache: None,
         };
-        let SearchSegment { index, offsets, base, size, .. } = segment;
-        let lookup = Lookup {
+        let SearchSegment { offset_index_path, offset_index, base, size, .. } = segment;
+        let lookup = IndexLookup {
             disk: &*self.disk,
-            index,
-            entries: offsets,
+            index_path: offset_index_path,
+            entries: offset_index,
             log: &*file,
             base: *base,
             size: *size,
         };
-        let failed = |error| ReadError::io(&segment.log, error);
-        let place = |offset| Ok(Place::of(lookup.floor(offset - base).map_err(failed)?, *base));
+        let read_error = |error| ReadError::io(&segment.log_path, error);
+        let locate = |offset| {
+            Ok(BatchPosition::from_index_entry(
+                lookup.floor(offset - base).map_err(read_error)?,
+                *base,
+            ))
+        };
         let relative = match after {
-            Some(entry) if lookup.confirms(entry).map_err(failed)? => entry.offset.into(),
+            Some(entry) if lookup.matches_log(entry).map_err(read_error)? => entry.offset.into(),
             Some(_) | None => 0,
         };
-        source.walk(self.from.max(segment.base.saturating_add(relative)), place, each)
+        source.find_batch(self.from.max(segment.base.saturating_add(relative)), locate, visit)
     }
 }
 
@@ -318,7 +332,7 @@ pub struct AbortedTransaction {
 /// Looks for aborted transactions in a range of offsets.
 pub struct AbortedSearch {
     pub(crate) disk: Arc<dyn Disk>,
-    pub(crate) indexes: Vec<(PathBuf, EntriesView<AbortedEntry>)>,
+    pub(crate) indexes: Vec<(PathBuf, IndexView<AbortedEntry>)>,
     pub(crate) from: Offset,
     pub(crate) to: Offset,
 }
@@ -340,17 +354,21 @@ impl AbortedSearch {
     /// # Errors
     /// As [`ReadError`] says.
     pub fn run(self) -> Result<Vec<AbortedTransaction>, ReadError> {
-        let mut found = Vec::new();
+        let mut transactions = Vec::new();
         for (path, view) in &self.indexes {
             let is_done = view.scan_from(&*self.disk, path, self.from, |entry| {
                 let AbortedEntry { producer_id, first_offset, last_offset, .. } = entry;
                 if first_offset < self.to {
-                    found.push(AbortedTransaction { producer_id, first_offset, last_offset });
+                    transactions.push(AbortedTransaction {
+                        producer_id,
+                        first_offset,
+                        last_offset,
+                    });
                 }
                 // Everything below this was stable by then: later markers end later transactions.
                 entry.last_stable_offset >= self.to
             });
-            let failed = |error: std::io::Error| match error.kind() {
+            let read_error = |error: std::io::Error| match error.kind() {
                 std::io::ErrorKind::InvalidData => ReadError::Corrupt {
                     path: path.clone(),
                     position: 0,
@@ -358,11 +376,11 @@ impl AbortedSearch {
                 },
                 _ => ReadError::io(path, error),
             };
-            if is_done.map_err(failed)? {
+            if is_done.map_err(read_error)? {
                 break;
             }
         }
-        Ok(found)
+        Ok(transactions)
     }
 }
 

@@ -18,9 +18,9 @@ pub struct RemoveJob {
     /// Base offset and size, oldest first.
     pub(crate) segments: Vec<(Offset, u64)>,
     /// Where the whole folder goes before it is removed.
-    pub(crate) aside: Option<PathBuf>,
+    pub(crate) deleted_dir: Option<PathBuf>,
     /// A write to the folder that may still be running.
-    pub(crate) write: Option<super::WriteJob>,
+    pub(crate) pending_write: Option<super::WriteJob>,
 }
 
 /// What a [`RemoveJob`] removed.
@@ -40,7 +40,7 @@ impl RemoveJob {
 
     /// Without segments that the log has now. One that began anew may have some at the same offsets.
     #[must_use]
-    pub fn sparing(mut self, log: &PartitionLog) -> Self {
+    pub fn excluding_live_segments(mut self, log: &PartitionLog) -> Self {
         self.segments.retain(|(base, _)| !log.has_segment_at(*base));
         self
     }
@@ -50,21 +50,21 @@ impl RemoveJob {
     /// # Errors
     /// The system's answer. A folder's removal can be run again; what is left otherwise is removed at the next start.
     pub fn run(&self) -> io::Result<RemovedSegments> {
-        if let Some(write) = &self.write {
-            write.stop();
+        if let Some(job) = &self.pending_write {
+            job.stop();
         }
         let disk = &*self.disk;
         let mut removed = RemovedSegments::default();
-        if let Some(aside) = &self.aside {
+        if let Some(deleted_dir) = &self.deleted_dir {
             if disk.exists(&self.dir) {
-                disk.rename(&self.dir, aside)?;
+                disk.rename(&self.dir, deleted_dir)?;
             }
-            if disk.exists(aside) {
+            if disk.exists(deleted_dir) {
                 if let Some(parent) = self.dir.parent() {
                     disk.sync_dir(parent)?;
                 }
-                if let Err(error) = disk.remove_dir_all(aside) {
-                    let path = aside.display();
+                if let Err(error) = disk.remove_dir_all(deleted_dir) {
+                    let path = deleted_dir.display();
                     tracing::warn!(
                         %path,
                         %error,
@@ -84,9 +84,9 @@ impl RemoveJob {
             removed.segments += 1;
             removed.bytes += size;
         }
-        let last = self.segments.last().map_or(0, |(base, _)| *base);
+        let last_base = self.segments.last().map_or(0, |(base, _)| *base);
         // A snapshot at a segment's base serves a replay from there: those of removed ones serve none.
-        recover::remove_snapshots(disk, &self.dir, |offset| offset <= last)?;
+        recover::remove_snapshots(disk, &self.dir, |offset| offset <= last_base)?;
         Ok(removed)
     }
 }

@@ -17,19 +17,19 @@ struct State {
 }
 
 /// Opens or creates a segment's file.
-pub(crate) type Open = Box<dyn FnOnce() -> io::Result<Arc<dyn File>> + Send>;
+pub(crate) type OpenFile = Box<dyn FnOnce() -> io::Result<Arc<dyn File>> + Send>;
 
 /// The file if it could be opened, and the result of the write.
 pub(crate) type Outcome = io::Result<(Arc<dyn File>, io::Result<()>)>;
 
 struct Append {
-    open: Open,
+    open: OpenFile,
     position: u64,
     buffers: Vec<Bytes>,
 }
 
 impl WriteJob {
-    pub(crate) fn new(open: Open, position: u64, buffers: Vec<Bytes>) -> Self {
+    pub(crate) fn new(open: OpenFile, position: u64, buffers: Vec<Bytes>) -> Self {
         let pending = Some(Append { open, position, buffers });
         Self(Arc::new(Mutex::new(State { pending, outcome: None })))
     }
@@ -44,8 +44,8 @@ impl WriteJob {
         let Some(Append { open, position, buffers }) = state.pending.take() else { return };
         state.outcome = Some(open().map(|file| {
             let slices: Vec<_> = buffers.iter().map(|bytes| IoSlice::new(bytes)).collect();
-            let written = file.write_all_at(&slices, position);
-            (file, written)
+            let result = file.write_all_at(&slices, position);
+            (file, result)
         }));
     }
 

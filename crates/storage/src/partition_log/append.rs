@@ -9,15 +9,15 @@ use std::sync::Arc;
 use bytes::{Bytes, BytesMut};
 use engine::log::AdmitError;
 use engine::log::admit::{self, Origin};
-use engine::log::producers::{Producers, Undo, Verdict};
-use engine::log::roll::{self, Incoming};
+use engine::log::producers::{Producers, SequenceCheck, Undo};
+use engine::log::roll::{self, IncomingBatch};
 use engine::log::snapshot;
-use engine::log::transactions::Ended;
+use engine::log::transactions::CompletedTransaction;
 use engine::{LeaderEpoch, Now, Offset};
 use wire::record::{Batch, Batches, EndMarker, Header, batch};
 use world::File;
 
-use super::{Admitted, PartitionLog, Written};
+use super::{AppendInfo, PartitionLog, WriteSummary};
 use crate::error::{AppendError, is_full};
 use crate::job::write::create_empty;
 use crate::recover;
@@ -25,28 +25,28 @@ use crate::segment::scan::end_marker;
 use crate::segment::{Segment, name};
 
 /// A log with so few batches in a round keeps no room for the next: there may be thousands of them.
-const QUIET_QUEUE: usize = 4;
+const SMALL_QUEUE_CAPACITY: usize = 4;
 /// Smaller batches are copied together, so that they go to disk as one buffer and do not keep alive the
 /// frame in which they came.
-const COPY_BELOW: usize = 16 << 10;
+const COALESCE_BELOW_BYTES: usize = 16 << 10;
 /// The most that is set aside for copies of later rounds.
-const COPIED_CAPACITY_MAX: usize = 64 << 10;
+const COALESCE_RESERVE_MAX: usize = 64 << 10;
 
 /// A batch that was cut out of a request of `request_bytes`, to be given to [`PartitionLog::admit`]. The log keeps it, and
 /// what it is a slice of stays in memory as long: one that is a small part of its request is copied.
-pub fn detached(batch: BytesMut, request_bytes: usize) -> BytesMut {
+pub fn detach_from_request(batch: BytesMut, request_bytes: usize) -> BytesMut {
     // Smaller ones the log copies by itself.
-    let is_small_part = (COPY_BELOW..request_bytes / 4).contains(&batch.len());
+    let is_small_part = (COALESCE_BELOW_BYTES..request_bytes / 4).contains(&batch.len());
     if is_small_part { BytesMut::from(&batch[..]) } else { batch }
 }
 
 /// A batch that waits for the write.
-pub(super) struct Queued {
+pub(super) struct QueuedBatch {
     pub(super) header: Header,
     /// The batch, or `None` if it is the next one in the copies.
     pub(super) bytes: Option<Bytes>,
     undo: Option<Undo>,
-    ended: Option<Ended>,
+    completed_txn: Option<CompletedTransaction>,
 }
 
 impl PartitionLog {
@@ -61,57 +61,57 @@ impl PartitionLog {
         origin: Origin,
         epoch: LeaderEpoch,
         now: Now,
-    ) -> Result<Admitted, AppendError> {
+    ) -> Result<AppendInfo, AppendError> {
         self.check_in_service()?;
-        let accepted = admit::admit(&mut bytes, origin, &self.config, now.wall_ms)?;
-        if let Verdict::Duplicate(known) = self.producers.check(&accepted.header)? {
-            let with_append_time = accepted.append_time_ms.is_some();
-            return Ok(Admitted {
-                base_offset: known.base_offset(),
-                last_offset: known.last_offset,
-                append_time_ms: with_append_time.then_some(known.timestamp),
+        let validated = admit::admit(&mut bytes, origin, &self.config, now.wall_ms)?;
+        if let SequenceCheck::Duplicate(original) = self.producers.check(&validated.header)? {
+            let with_append_time = validated.append_time_ms.is_some();
+            return Ok(AppendInfo {
+                base_offset: original.base_offset(),
+                last_offset: original.last_offset,
+                append_time_ms: with_append_time.then_some(original.timestamp),
                 is_duplicate: true,
             });
         }
         if origin.is_client()
-            && let Some(repacked) = admit::repack(&bytes, &accepted, &self.config)?
+            && let Some(recompressed) = admit::recompress(&bytes, &validated, &self.config)?
         {
-            bytes = repacked;
+            bytes = recompressed;
         }
         let base_offset = self.queued_end();
-        batch::stamp(&mut bytes, base_offset, epoch.0);
-        let parsed = Batch::parse(&bytes).map_err(AdmitError::Damaged)?;
+        batch::set_offset_and_epoch(&mut bytes, base_offset, epoch.0);
+        let parsed = Batch::parse(&bytes).map_err(AdmitError::Corrupt)?;
         let (header, marker) = (*parsed.header(), end_marker(&parsed));
         if let Some(marker) = marker {
             self.producers.check_marker(&header, marker)?;
         }
         let bytes = bytes.freeze();
         self.enqueue(header, marker, &bytes, || bytes.clone(), now);
-        Ok(Admitted {
+        Ok(AppendInfo {
             base_offset,
             last_offset: header.last_offset(),
-            append_time_ms: accepted.append_time_ms,
+            append_time_ms: validated.append_time_ms,
             is_duplicate: false,
         })
     }
 
     /// A producer's batch was refused for now, whatever is in it: it will come again, and none of those that follow it
     /// may enter before.
-    pub fn refused(&mut self, header: &Header, now: Now) {
-        self.make_room_for(header);
-        self.producers.refused(header, now.wall_ms);
+    pub fn record_rejected(&mut self, header: &Header, now: Now) {
+        self.reserve_producer(header);
+        self.producers.on_rejected(header, now.wall_ms);
     }
 
     /// As [`Self::refused`], of those who came before there was this log, which is empty.
-    pub fn expect_producers(&mut self, producers: Producers) {
+    pub fn seed_producers(&mut self, producers: Producers) {
         self.producers = producers;
-        self.producer_share.fit(&mut self.producers);
+        self.producer_share.enforce_limit(&mut self.producers);
     }
 
     /// The producer of a batch is about to be known, if it is not.
-    fn make_room_for(&mut self, header: &Header) {
+    fn reserve_producer(&mut self, header: &Header) {
         if header.has_producer() && self.producers.get(header.producer_id).is_none() {
-            self.producer_share.make_room(&mut self.producers);
+            self.producer_share.reserve_one(&mut self.producers);
         }
     }
 
@@ -136,33 +136,39 @@ impl PartitionLog {
     fn admit_batches(
         &mut self,
         batches: &[u8],
-        own: impl Fn(&[u8]) -> Bytes,
+        to_owned: impl Fn(&[u8]) -> Bytes,
         now: Now,
     ) -> Result<Offset, AppendError> {
         self.check_in_service()?;
         for parsed in Batches::new(batches) {
             let parsed = match parsed {
                 Ok(parsed) => parsed,
-                Err(wire::record::BatchError::Cut { .. }) => break,
-                Err(error) => return Err(AdmitError::Damaged(error).into()),
+                Err(wire::record::BatchError::Truncated { .. }) => break,
+                Err(error) => return Err(AdmitError::Corrupt(error).into()),
             };
-            parsed.verify().map_err(AdmitError::Damaged)?;
+            parsed.verify().map_err(AdmitError::Corrupt)?;
             let header = *parsed.header();
             let expected = self.queued_end();
             let found = header.base_offset;
-            let follows = found >= expected || self.starts_within(&header);
-            if !follows || header.last_offset_delta < 0 {
+            let is_in_order = found >= expected || self.starts_within(&header);
+            if !is_in_order || header.last_offset_delta < 0 {
                 return Err(AppendError::NotContiguous { expected, found });
             }
             if found > expected {
                 // The leader's log is compacted, or was.
-                self.expect_gaps();
+                self.allow_gaps();
             }
             let current = self.queued_epoch();
             if header.leader_epoch < current {
-                return Err(AppendError::EpochWentBack { current, found: header.leader_epoch });
+                return Err(AppendError::StaleLeaderEpoch { current, found: header.leader_epoch });
             }
-            self.enqueue(header, end_marker(&parsed), parsed.bytes(), || own(parsed.bytes()), now);
+            self.enqueue(
+                header,
+                end_marker(&parsed),
+                parsed.bytes(),
+                || to_owned(parsed.bytes()),
+                now,
+            );
         }
         Ok(self.queued_end())
     }
@@ -170,8 +176,8 @@ impl PartitionLog {
     /// Whether nothing is here yet, and the log goes on within this batch: records before that were deleted, or are in the
     /// bucket, and a leader sends the batch whole.
     fn starts_within(&self, header: &Header) -> bool {
-        let is_blank = self.queue.is_empty() && self.size_bytes() == 0;
-        is_blank && header.last_offset() >= self.state.end()
+        let is_empty = self.queue.is_empty() && self.size_bytes() == 0;
+        is_empty && header.last_offset() >= self.state.end()
     }
 
     /// Bytes queued for the next write.
@@ -184,36 +190,36 @@ impl PartitionLog {
     /// # Errors
     /// The log ends where [`engine::log::LogState::end`] says; of the round, treat all as failed. A full
     /// disk leaves it in service, anything else does not.
-    pub fn write(&mut self, now: Now) -> Result<Written, AppendError> {
+    pub fn write(&mut self, now: Now) -> Result<WriteSummary, AppendError> {
         if let Some(staged) = self.staged.take() {
             return self.complete(*staged, now);
         }
-        let mut done = Written { end: self.state.end(), ..Written::default() };
+        let mut summary = WriteSummary { end: self.state.end(), ..WriteSummary::default() };
         if self.queue.is_empty() {
-            return Ok(done);
+            return Ok(summary);
         }
         let mut queue = std::mem::take(&mut self.queue);
-        let mut copied = self.copied.split().freeze();
+        let mut small_batches = self.small_batches.split().freeze();
         let mut first = 0;
         while first < queue.len() {
-            let outcome = self.write_run(&queue[first..], &mut copied, now, &mut done);
+            let outcome = self.write_run(&queue[first..], &mut small_batches, now, &mut summary);
             match outcome {
                 Ok(count) => first += count,
                 Err(error) => return Err(self.roll_back(&queue[first..], &error)),
             }
         }
-        if queue.capacity() > QUIET_QUEUE {
+        if queue.capacity() > SMALL_QUEUE_CAPACITY {
             queue.clear();
             self.queue = queue;
         }
-        done.end = self.state.end();
-        Ok(done)
+        summary.end = self.state.end();
+        Ok(summary)
     }
 
     fn check_in_service(&self) -> Result<(), AppendError> {
         match &self.failure {
             None => Ok(()),
-            Some(why) => Err(AppendError::Failed(why.clone())),
+            Some(reason) => Err(AppendError::Failed(reason.clone())),
         }
     }
 
@@ -234,73 +240,76 @@ impl PartitionLog {
         header: Header,
         marker: Option<EndMarker>,
         bytes: &[u8],
-        own: impl FnOnce() -> Bytes,
+        to_owned: impl FnOnce() -> Bytes,
         now: Now,
     ) {
-        self.heard_ms = now.wall_ms;
-        self.make_room_for(&header);
+        self.last_append_ms = now.wall_ms;
+        self.reserve_producer(&header);
         let applied = self.producers.apply(&header, marker, now.wall_ms);
-        let (undo, ended) = applied.map_or((None, None), |(undo, ended)| (Some(undo), ended));
-        let bytes = if header.size < COPY_BELOW {
-            self.copy(bytes);
+        let (undo, completed_txn) =
+            applied.map_or((None, None), |(undo, completed_txn)| (Some(undo), completed_txn));
+        let bytes = if header.size < COALESCE_BELOW_BYTES {
+            self.coalesce(bytes);
             None
         } else {
-            Some(own())
+            Some(to_owned())
         };
-        self.queue.push(Queued { header, bytes, undo, ended });
+        self.queue.push(QueuedBatch { header, bytes, undo, completed_txn });
     }
 
     /// Copies behind the others. What is set aside doubles with use, so a quiet log holds little.
-    fn copy(&mut self, bytes: &[u8]) {
-        if self.copied.capacity() - self.copied.len() < bytes.len() {
-            let more = (2 * self.copied.capacity()).clamp(bytes.len(), COPIED_CAPACITY_MAX);
-            self.copied.reserve(more.max(bytes.len()));
+    fn coalesce(&mut self, bytes: &[u8]) {
+        if self.small_batches.capacity() - self.small_batches.len() < bytes.len() {
+            let additional =
+                (2 * self.small_batches.capacity()).clamp(bytes.len(), COALESCE_RESERVE_MAX);
+            self.small_batches.reserve(additional.max(bytes.len()));
         }
-        self.copied.extend_from_slice(bytes);
+        self.small_batches.extend_from_slice(bytes);
     }
 
     /// Writes the batches that fit the active segment, or a new one; returns how many.
     fn write_run(
         &mut self,
-        queue: &[Queued],
-        copied: &mut Bytes,
+        queue: &[QueuedBatch],
+        small_batches: &mut Bytes,
         now: Now,
-        done: &mut Written,
+        summary: &mut WriteSummary,
     ) -> io::Result<usize> {
         let (new_base, count) = self.plan_run(queue, now);
         if let Some(base) = new_base {
-            self.begin_segment(base, queue, now)?;
-            done.rolled += 1;
+            self.roll_segment(base, queue, now)?;
+            summary.rolled += 1;
         }
         let run = &queue[..count];
-        let mut rest = copied.clone();
-        let buffers = gather(run, &mut rest);
+        let mut remaining = small_batches.clone();
+        let buffers = collect_buffers(run, &mut remaining);
         self.write_buffers(&buffers)?;
-        *copied = rest;
-        done.bytes += buffers.iter().map(Bytes::len).sum::<usize>();
-        self.take_run(run, buffers, now);
+        *small_batches = remaining;
+        summary.bytes += buffers.iter().map(Bytes::len).sum::<usize>();
+        self.apply_run(run, buffers, now);
         Ok(count)
     }
 
     /// Returns the base offset of a new segment if the first batch needs one, and how many batches fit its segment.
-    pub(super) fn plan_run(&self, queue: &[Queued], now: Now) -> (Option<Offset>, usize) {
-        let rolls = |segment: &Segment, ahead: usize, header: &Header| {
-            let incoming = Incoming {
+    pub(super) fn plan_run(&self, queue: &[QueuedBatch], now: Now) -> (Option<Offset>, usize) {
+        let needs_roll = |segment: &Segment, pending_bytes: usize, header: &Header| {
+            let incoming = IncomingBatch {
                 size: header.size,
                 last_offset: header.last_offset(),
                 max_timestamp: header.max_timestamp,
             };
-            let active = segment.active(ahead as u64, self.config.index_interval_bytes);
+            let active =
+                segment.roll_params(pending_bytes as u64, self.config.index_interval_bytes);
             roll::must_roll(&active, &incoming, &self.config, now.wall_ms)
         };
         let must_roll = self.is_roll_requested();
-        let Some(Queued { header: first, .. }) = queue.first() else {
+        let Some(QueuedBatch { header: first, .. }) = queue.first() else {
             return (must_roll.then(|| self.state.end()), 0);
         };
-        let fitting = |segment: &Segment| {
+        let count_fitting = |segment: &Segment| {
             let (mut count, mut size) = (1, first.size);
             while let Some(next) = queue.get(count)
-                && !rolls(segment, size, &next.header)
+                && !needs_roll(segment, size, &next.header)
             {
                 size += next.header.size;
                 count += 1;
@@ -310,23 +319,25 @@ impl PartitionLog {
         match self.segments.back() {
             // If the log starts within the batch, its empty segment starts too late.
             Some(active)
-                if !must_roll && first.base_offset >= active.base && !rolls(active, 0, first) =>
+                if !must_roll
+                    && first.base_offset >= active.base
+                    && !needs_roll(active, 0, first) =>
             {
-                (None, fitting(active))
+                (None, count_fitting(active))
             }
             Some(_) | None => {
-                let base = self.base_for(first);
-                (Some(base), fitting(&Segment::new(base, now.wall_ms)))
+                let base = self.new_segment_base(first);
+                (Some(base), count_fitting(&Segment::new(base, now.wall_ms)))
             }
         }
     }
 
     /// Where the segment begins whose first batch this is: where the one before it ends, though in a copy of a compacted log
     /// the batch may come later. A gap before a file is what a loss of power leaves, or what is only in the bucket.
-    fn base_for(&self, first: &Header) -> Offset {
+    fn new_segment_base(&self, first: &Header) -> Offset {
         let end = self.state.end();
-        let is_far = first.last_offset() - end > i64::from(i32::MAX);
-        if is_far { first.base_offset } else { first.base_offset.min(end) }
+        let would_overflow = first.last_offset() - end > i64::from(i32::MAX);
+        if would_overflow { first.base_offset } else { first.base_offset.min(end) }
     }
 
     fn write_buffers(&mut self, buffers: &[Bytes]) -> io::Result<()> {
@@ -337,11 +348,11 @@ impl PartitionLog {
     }
 
     /// The run is in the file: it is part of the log from here on.
-    pub(super) fn take_run(&mut self, run: &[Queued], buffers: Vec<Bytes>, now: Now) {
+    pub(super) fn apply_run(&mut self, run: &[QueuedBatch], buffers: Vec<Bytes>, now: Now) {
         let interval = self.config.index_interval_bytes;
         let base = self.state.end();
         let active = self.segments.back_mut().expect("the caller wrote to it");
-        active.touched_ms = now.wall_ms;
+        active.last_modified_ms = now.wall_ms;
         if active.size == 0 {
             // It may have waited for its first record.
             active.created_ms = now.wall_ms;
@@ -351,23 +362,25 @@ impl PartitionLog {
             if self.has_readers {
                 active.cache.add(active.size, &queued.header);
             }
-            active.take(&queued.header, interval);
-            if let Some(ended) = queued.ended.filter(|ended| ended.is_abort) {
-                active.aborted.push(ended.into());
+            active.record_batch(&queued.header, interval);
+            if let Some(completed_txn) =
+                queued.completed_txn.filter(|completed_txn| completed_txn.is_abort)
+            {
+                active.txn_index.push(completed_txn.into());
             }
             let epoch = LeaderEpoch(queued.header.leader_epoch);
             if epoch.0 >= 0 {
                 if !gap.is_empty() {
-                    self.unsynced.epochs |= self.epochs.skip(gap, epoch);
+                    self.flush_state.epochs_dirty |= self.epochs.remove_in_gap(gap, epoch);
                 }
                 let from = queued.header.base_offset.max(base);
-                self.unsynced.epochs |= self.epochs.assign(epoch, from);
+                self.flush_state.epochs_dirty |= self.epochs.assign(epoch, from);
             }
-            self.unsynced.since_snapshot += queued.header.size as u64;
+            self.flush_state.bytes_since_snapshot += queued.header.size as u64;
         }
         let mut from = base;
         for bytes in buffers {
-            let end = last_end(&bytes);
+            let end = end_offset_of(&bytes);
             self.tail.push(from, end, bytes);
             from = end;
         }
@@ -380,14 +393,14 @@ impl PartitionLog {
 
     /// Begins a segment at `base`. The active one, if any, is sealed, and the producers as they were before
     /// what is in `queue` are kept for a snapshot.
-    pub(super) fn begin_segment(
+    pub(super) fn roll_segment(
         &mut self,
         base: Offset,
-        queue: &[Queued],
+        queue: &[QueuedBatch],
         now: Now,
     ) -> io::Result<()> {
         if self.segments.is_empty() {
-            self.make_folder()?;
+            self.create_dir()?;
         }
         self.drop_empty_segment(base)?;
         let file = self.create_log_file(base)?;
@@ -396,7 +409,7 @@ impl PartitionLog {
     }
 
     /// A snapshot of the producers without the effects of the batches in `queue`.
-    pub(super) fn snapshot_before(&self, queue: &[Queued]) -> Vec<u8> {
+    pub(super) fn snapshot_before(&self, queue: &[QueuedBatch]) -> Vec<u8> {
         let mut producers = self.producers.clone();
         for undo in queue.iter().rev().filter_map(|queued| queued.undo.clone()) {
             producers.undo(undo);
@@ -409,14 +422,14 @@ impl PartitionLog {
         &mut self,
         base: Offset,
         file: Arc<dyn File>,
-        queue: &[Queued],
+        queue: &[QueuedBatch],
         now_ms: i64,
     ) {
         if let Some(sealed) = self.segments.back_mut() {
-            sealed.index_time();
-            self.unsynced.snapshots.push((base, self.snapshot_before(queue)));
-            self.unsynced.snapshot_end = base;
-            self.unsynced.since_snapshot = 0;
+            sealed.update_time_index();
+            self.flush_state.pending_snapshots.push((base, self.snapshot_before(queue)));
+            self.flush_state.last_snapshot_offset = base;
+            self.flush_state.bytes_since_snapshot = 0;
         }
         let mut segment = Segment::new(base, now_ms);
         segment.file = Some(file);
@@ -428,13 +441,13 @@ impl PartitionLog {
     }
 
     /// Lets go of the last segment if it is empty and the log does not go on at its beginning.
-    pub(super) fn drop_empty_segment(&mut self, goes_on_at: Offset) -> io::Result<()> {
-        let is_unused = |last: &Segment| last.size == 0 && last.base != goes_on_at;
+    pub(super) fn drop_empty_segment(&mut self, next_base: Offset) -> io::Result<()> {
+        let is_unused = |last: &Segment| last.size == 0 && last.base != next_base;
         if self.segments.back().is_some_and(is_unused)
             && let Some(unused) = self.segments.pop_back()
         {
-            self.unsynced.names = true;
-            self.unsynced.snapshots.retain(|(offset, _)| *offset != unused.base);
+            self.flush_state.dir_dirty = true;
+            self.flush_state.pending_snapshots.retain(|(offset, _)| *offset != unused.base);
             recover::remove_segment(&*self.disk, &self.dir, unused.base)?;
         }
         Ok(())
@@ -443,60 +456,60 @@ impl PartitionLog {
     /// The file of a segment that begins at `base`, empty.
     pub(super) fn create_log_file(&mut self, base: Offset) -> io::Result<Arc<dyn File>> {
         let file = create_empty(&*self.disk, &name::file(&self.dir, base, name::LOG))?;
-        self.unsynced.names = true;
+        self.flush_state.dir_dirty = true;
         Ok(file)
     }
 
-    pub(super) fn make_folder(&mut self) -> io::Result<()> {
+    pub(super) fn create_dir(&mut self) -> io::Result<()> {
         self.disk.create_dir_all(&self.dir)?;
-        self.topic_file.make(&*self.disk, &self.dir, self.topic_id)?;
-        self.note_new_folder();
+        self.metadata_file.create(&*self.disk, &self.dir, self.topic_id)?;
+        self.mark_dir_created();
         Ok(())
     }
 
-    pub(super) fn note_new_folder(&mut self) {
-        self.unsynced.folder = true;
-        self.unsynced.names = true;
-        self.unsynced.epochs |= !self.epochs.starts().is_empty();
+    pub(super) fn mark_dir_created(&mut self) {
+        self.flush_state.parent_dirty = true;
+        self.flush_state.dir_dirty = true;
+        self.flush_state.epochs_dirty |= !self.epochs.starts().is_empty();
     }
 
     /// Forgets what is queued for the next write: nobody waits for it any more.
-    pub fn forget_queued(&mut self) {
+    pub fn discard_queued(&mut self) {
         self.revert_staged();
-        self.forget_unstaged();
+        self.discard_unstaged();
     }
 
     /// As [`Self::forget_queued`], but never blocks: the batches of a write job stay queued. Returns whether there is
     /// such a job, which [`Self::write`] has to complete.
-    pub fn forget_unstaged(&mut self) -> bool {
-        let kept = self.staged.as_ref().map(|staged| staged.count);
-        for queued in self.queue.drain(kept.unwrap_or(0)..).rev() {
+    pub fn discard_unstaged(&mut self) -> bool {
+        let staged_count = self.staged.as_ref().map(|staged| staged.count);
+        for queued in self.queue.drain(staged_count.unwrap_or(0)..).rev() {
             if let Some(undo) = queued.undo {
                 self.producers.undo(undo);
             }
         }
-        self.copied.clear();
-        kept.is_some()
+        self.small_batches.clear();
+        staged_count.is_some()
     }
 
     /// Takes back what `queue` did, and cuts off what was written of it.
-    pub(super) fn roll_back(&mut self, queue: &[Queued], error: &io::Error) -> AppendError {
+    pub(super) fn roll_back(&mut self, queue: &[QueuedBatch], error: &io::Error) -> AppendError {
         for queued in queue.iter().rev() {
             if let Some(undo) = &queued.undo {
                 self.producers.undo(undo.clone());
-                self.producers.refused(&queued.header, self.heard_ms);
+                self.producers.on_rejected(&queued.header, self.last_append_ms);
             }
         }
         // One that was begun behind a gap would be in the way of who has the records in it.
-        let mut cut = self.drop_empty_segment(self.state.end());
+        let mut truncate_result = self.drop_empty_segment(self.state.end());
         let mut path = self.dir.clone();
         if let Some(active) = self.segments.back() {
             path = name::file(&self.dir, active.base, name::LOG);
             if let Some(file) = &active.file {
-                cut = cut.and(file.set_len(active.size));
+                truncate_result = truncate_result.and(file.set_len(active.size));
             }
         }
-        if let Err(error) = cut {
+        if let Err(error) = truncate_result {
             self.fail(&format!("cannot truncate {} after a failed write: {error}", path.display()));
         }
         if is_full(error) && self.failure.is_none() {
@@ -509,7 +522,7 @@ impl PartitionLog {
 
 /// The buffers of a run: neighbouring copies as one, large batches each for itself. `copied` loses what
 /// the run takes of it.
-pub(super) fn gather(run: &[Queued], copied: &mut Bytes) -> Vec<Bytes> {
+pub(super) fn collect_buffers(run: &[QueuedBatch], small_batches: &mut Bytes) -> Vec<Bytes> {
     let mut buffers = Vec::new();
     let mut pending = 0;
     for queued in run {
@@ -517,20 +530,20 @@ pub(super) fn gather(run: &[Queued], copied: &mut Bytes) -> Vec<Bytes> {
             None => pending += queued.header.size,
             Some(bytes) => {
                 if pending > 0 {
-                    buffers.push(copied.split_to(std::mem::take(&mut pending)));
+                    buffers.push(small_batches.split_to(std::mem::take(&mut pending)));
                 }
                 buffers.push(bytes.clone());
             }
         }
     }
     if pending > 0 {
-        buffers.push(copied.split_to(pending));
+        buffers.push(small_batches.split_to(pending));
     }
     buffers
 }
 
 /// The offset after the last batch in `bytes`.
-fn last_end(bytes: &[u8]) -> Offset {
+fn end_offset_of(bytes: &[u8]) -> Offset {
     let last = Batches::new(bytes).last().expect("a buffer holds batches");
     last.expect("what is written was checked").header().next_offset()
 }

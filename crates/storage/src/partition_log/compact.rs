@@ -14,106 +14,119 @@ use engine::log::producers::Producer;
 use engine::log::{LogConfig, compact};
 
 use super::PartitionLog;
-use crate::job::{CompactJob, Kinds, Replaced, Rewrite};
+use crate::job::{CompactJob, FileExtensions, SegmentReplacement, SegmentRewriter};
 use crate::segment::{Segment, name};
 
-const KINDS: Kinds = Kinds { read: name::LOG, written: name::LOG_CLEANED };
+const EXTENSIONS: FileExtensions = FileExtensions { input: name::LOG, output: name::LOG_CLEANED };
 
 impl PartitionLog {
     /// Plans a pass; `None` if there is not enough to gain, if one is under way, or if a flush or retention has to come first.
     /// The keys may take so many bytes.
-    pub fn compact_job(&mut self, now: Now, keys_bytes_max: usize) -> Option<CompactJob> {
+    pub fn compact_job(&mut self, now: Now, offset_map_bytes_max: usize) -> Option<CompactJob> {
         // Also when there is nothing to do: it counts from when on it was looked at.
-        let covers_from = self.covers_from(now);
-        if self.compaction.is_some() || self.is_due || self.is_truncating || self.failure.is_some()
+        let keep_tombstones_from = self.keep_tombstones_from(now);
+        if self.compaction_cancelled.is_some()
+            || self.is_retention_pending
+            || self.is_truncating
+            || self.failure.is_some()
         {
             return None;
         }
         let bound = self.last_stable_offset().min(self.recovery_point);
-        let cleaned = self.cleaned.unwrap_or(self.state.start());
-        let facts = self.facts();
-        let (_, sealed) = facts.split_last()?;
-        let dirty_ratio_min = self.compaction_owed().map_or(self.config.dirty_ratio_min, |_| 0.0);
+        let cleaned_offset = self.cleaned_offset.unwrap_or(self.state.start());
+        let summaries = self.segment_summaries();
+        let (_, sealed) = summaries.split_last()?;
+        let dirty_ratio_min =
+            self.required_compaction().map_or(self.config.dirty_ratio_min, |_| 0.0);
         let config = LogConfig { dirty_ratio_min, ..LogConfig::clone(&self.config) };
-        let plan = compact::plan(sealed, cleaned, bound, &config, now.wall_ms)?;
+        let plan = compact::plan(sealed, cleaned_offset, bound, &config, now.wall_ms)?;
         let segments = self.segments.range(..plan.segments);
-        if !segments.clone().all(Segment::is_settled) {
-            self.unsynced.names = true;
+        if !segments.clone().all(Segment::is_fully_flushed) {
+            self.flush_state.dir_dirty = true;
             return None;
         }
-        let segments = segments.map(Segment::old).collect();
-        let is_over = Arc::new(AtomicBool::new(false));
-        self.compaction = Some(Arc::clone(&is_over));
-        let newest =
+        let segments = segments.map(Segment::rewrite_source).collect();
+        let is_cancelled = Arc::new(AtomicBool::new(false));
+        self.compaction_cancelled = Some(Arc::clone(&is_cancelled));
+        let last_offset_of =
             |(id, producer): (i64, &Producer)| Some((id, producer.batches().last()?.last_offset));
         Some(CompactJob {
-            rewrite: self.rewrite(KINDS, is_over, now),
+            rewriter: self.rewriter(EXTENSIONS, is_cancelled, now),
             segments,
             // A transaction may end behind what is compacted.
             aborted: self.aborted_indexes(0),
-            producers: self.producers.iter().filter_map(newest).collect(),
+            producer_last_offsets: self.producers.iter().filter_map(last_offset_of).collect(),
             epochs: self.epochs.clone(),
-            begun: None,
-            covers_from,
+            state: None,
+            keep_tombstones_from,
             plan,
-            keys_bytes_max,
+            offset_map_bytes_max,
             swaps: self.swaps.clone(),
         })
     }
 
     /// Segments of this log that are written anew.
-    pub(super) fn rewrite(&self, kinds: Kinds, is_over: Arc<AtomicBool>, now: Now) -> Rewrite {
+    pub(super) fn rewriter(
+        &self,
+        extensions: FileExtensions,
+        is_cancelled: Arc<AtomicBool>,
+        now: Now,
+    ) -> SegmentRewriter {
         let (disk, dir, config) = (self.disk.clone(), self.dir.clone(), self.config.clone());
-        Rewrite { disk, dir, kinds, config, now_ms: now.wall_ms, is_over }
+        SegmentRewriter { disk, dir, extensions, config, now_ms: now.wall_ms, is_cancelled }
     }
 
     /// Whether this pass may go on: the log was not cut meanwhile, and nobody waits for its files.
-    pub fn is_compacted_by(&self, job: &CompactJob) -> bool {
-        let is_its = |is_over: &Arc<AtomicBool>| Arc::ptr_eq(is_over, &job.rewrite.is_over);
-        self.compaction.as_ref().is_some_and(is_its) && !job.rewrite.is_over.load(Ordering::Acquire)
+    pub fn is_compaction_active(&self, job: &CompactJob) -> bool {
+        let is_same_job =
+            |is_cancelled: &Arc<AtomicBool>| Arc::ptr_eq(is_cancelled, &job.rewriter.is_cancelled);
+        self.compaction_cancelled.as_ref().is_some_and(is_same_job)
+            && !job.rewriter.is_cancelled.load(Ordering::Acquire)
     }
 
     /// Somebody is about to cut, close or remove the log: a step that is under way ends soon, and none follows.
     pub fn interrupt_compaction(&self) {
-        if let Some(is_over) = &self.compaction {
-            is_over.store(true, Ordering::Release);
+        if let Some(is_cancelled) = &self.compaction_cancelled {
+            is_cancelled.store(true, Ordering::Release);
         }
     }
 
     /// Takes over what a step has replaced. The log was not cut since the step began.
-    pub fn compacted(&mut self, done: Replaced) {
-        let Replaced { mut by, last, cleaned, .. } = done;
-        let from = self.segments.partition_point(|segment| segment.base < by.base);
-        let upto = self.segments.partition_point(|segment| segment.base <= last);
-        assert!(from < upto, "no segment is let go of during a pass");
+    pub fn apply_compaction(&mut self, replacement: SegmentReplacement) {
+        let SegmentReplacement {
+            segment: mut new_segment, last_replaced_base, cleaned_offset, ..
+        } = replacement;
+        let from = self.segments.partition_point(|segment| segment.base < new_segment.base);
+        let to = self.segments.partition_point(|segment| segment.base <= last_replaced_base);
+        assert!(from < to, "no segment is let go of during a pass");
         // What is left was written no later for that.
-        by.created_ms = self.segments[from].created_ms;
+        new_segment.created_ms = self.segments[from].created_ms;
         // What is in memory is as it came, and which transactions were aborted is not known any more.
-        self.tail.forget_before(by.end);
-        self.segments.drain(from..upto);
-        self.segments.insert(from, by);
+        self.tail.evict_before(new_segment.end);
+        self.segments.drain(from..to);
+        self.segments.insert(from, new_segment);
         self.swaps.end();
-        if cleaned.is_some() {
-            self.cleaned = self.cleaned.max(cleaned);
+        if cleaned_offset.is_some() {
+            self.cleaned_offset = self.cleaned_offset.max(cleaned_offset);
         }
     }
 
     /// The pass is over, or was given up.
-    pub fn compaction_ended(&mut self, job: &CompactJob) {
+    pub fn finish_compaction(&mut self, job: &CompactJob) {
         if self
-            .compaction
+            .compaction_cancelled
             .as_ref()
-            .is_some_and(|is_over| Arc::ptr_eq(is_over, &job.rewrite.is_over))
+            .is_some_and(|is_cancelled| Arc::ptr_eq(is_cancelled, &job.rewriter.is_cancelled))
         {
-            self.compaction = None;
+            self.compaction_cancelled = None;
         }
     }
 
     /// The log is cut or emptied: what a pass that is under way knows is no longer true, nor what reads do.
-    pub(super) fn give_compaction_up(&mut self) {
+    pub(super) fn abort_compaction(&mut self) {
         self.interrupt_compaction();
-        self.compaction = None;
-        self.cleaned = self.cleaned.map(|cleaned| cleaned.min(self.state.end()));
+        self.compaction_cancelled = None;
+        self.cleaned_offset = self.cleaned_offset.map(|offset| offset.min(self.state.end()));
         self.swaps.end();
     }
 }

@@ -22,16 +22,16 @@ use bytes::{Bytes, BytesMut};
 use engine::log::{Epochs, LogConfig, LogState, Producers};
 use engine::{LeaderEpoch, Now, Offset, TopicId, TopicPartition};
 use world::Disk;
-use world::buffers::Buffers;
+use world::buffers::BufferPool;
 
 use crate::job::FileRead;
 use crate::log_dir::Checkpoint;
-use crate::producer_share::ProducerShare;
+use crate::partition_metadata::PartitionMetadataFile;
+use crate::producer_budget::ProducerShare;
 use crate::segment::Segment;
 use crate::segment::cache::FileBudget;
-use crate::swaps::Swaps;
-use crate::tail::Tail;
-use crate::topic_file::TopicFile;
+use crate::swaps::SwapCounter;
+use crate::tail_cache::TailCache;
 
 mod append;
 mod compact;
@@ -44,10 +44,10 @@ mod tier;
 mod truncate;
 mod truncate_job;
 
-use append::Queued;
-pub use append::detached;
-pub use tier::Behind;
-pub use truncate_job::{TruncateJob, TruncateTicket, Truncation};
+use append::QueuedBatch;
+pub use append::detach_from_request;
+pub use tier::ResetState;
+pub use truncate_job::{TruncateJob, TruncateOutcome, Truncation};
 
 /// Bytes of recent records that a log keeps in memory unless its owner says otherwise.
 pub const TAIL_CAP_DEFAULT: usize = 1 << 20;
@@ -55,9 +55,9 @@ pub const TAIL_CAP_DEFAULT: usize = 1 << 20;
 /// A partition's log. `Send`, but not shared: its owner alone calls it.
 pub struct PartitionLog {
     disk: Arc<dyn Disk>,
-    buffers: Arc<Buffers>,
-    topic_file: Arc<TopicFile>,
-    files: Arc<FileBudget>,
+    buffers: Arc<BufferPool>,
+    metadata_file: Arc<PartitionMetadataFile>,
+    file_budget: Arc<FileBudget>,
     dir: PathBuf,
     partition: TopicPartition,
     topic_id: TopicId,
@@ -69,10 +69,10 @@ pub struct PartitionLog {
     producer_share: ProducerShare,
     /// Ascending; the last one is active. Empty until the first append.
     segments: VecDeque<Segment>,
-    tail: Tail,
-    queue: Vec<Queued>,
+    tail: TailCache,
+    queue: Vec<QueuedBatch>,
     /// Small batches of the queue, one after the other.
-    copied: BytesMut,
+    small_batches: BytesMut,
     /// The first batches of the queue, while a job writes them.
     staged: Option<Box<staged::Staged>>,
     /// The base offset of a segment that the next write job seals.
@@ -80,53 +80,53 @@ pub struct PartitionLog {
     is_truncating: bool,
     /// See [`Self::set_has_readers`].
     has_readers: bool,
-    unsynced: Unsynced,
+    flush_state: FlushState,
     recovery_point: Offset,
     failure: Option<String>,
     /// The wall clock when the log last heard it.
-    heard_ms: i64,
+    last_append_ms: i64,
     /// Up to here each key has one record. `None` if nothing can be missing between others: the log never was a
     /// compacted one, nor copied from one.
-    cleaned: Option<Offset>,
+    cleaned_offset: Option<Offset>,
     /// The pass over the log that is under way, told by this that it is not wanted any more.
-    compaction: Option<Arc<AtomicBool>>,
+    compaction_cancelled: Option<Arc<AtomicBool>>,
     /// Retention has found something to let go of, and waits for a pass to end.
-    is_due: bool,
-    swaps: Swaps,
+    is_retention_pending: bool,
+    swaps: SwapCounter,
     /// Up to here it is in the bucket.
-    tiered: Offset,
+    remote_end: Offset,
     /// [`engine::tier::Tier::cleaned`].
-    tier_cleaned: Offset,
-    uncovered: tier::Uncovered,
+    remote_cleaned_offset: Offset,
+    tombstone_bound: tier::TombstoneBound,
     /// See [`Self::compact_before_copy`].
-    compact_first: Option<Offset>,
+    compact_before_copy_to: Option<Offset>,
 }
 
 /// What the next flush has to do besides syncing segments.
 #[derive(Clone, Default)]
-struct Unsynced {
+struct FlushState {
     /// The folder is new: its parent must be synced.
-    folder: bool,
+    parent_dirty: bool,
     /// Files were created, renamed or removed in the folder.
-    names: bool,
+    dir_dirty: bool,
     /// The epochs' file is not as it should be, or there is none.
-    epochs: bool,
+    epochs_dirty: bool,
     /// There is one: it has to be right.
     has_epochs_file: bool,
     /// Taken at a roll, to be written: offset and content.
-    snapshots: Vec<(Offset, Vec<u8>)>,
+    pending_snapshots: Vec<(Offset, Vec<u8>)>,
     /// A job is out.
     in_flight: bool,
     /// The offset of the first producer snapshot that this job writes.
     snapshot_in_flight: Option<Offset>,
     /// The log's end when the last producer snapshot was taken.
-    snapshot_end: Offset,
+    last_snapshot_offset: Offset,
     /// Bytes appended since.
-    since_snapshot: u64,
+    bytes_since_snapshot: u64,
 }
 
 /// What opening a log found out; see [`PartitionLog::assemble`].
-pub(crate) struct Parts {
+pub(crate) struct LoadedLog {
     pub dir: PathBuf,
     pub partition: TopicPartition,
     pub topic_id: TopicId,
@@ -136,21 +136,21 @@ pub(crate) struct Parts {
     pub producers: Producers,
     pub segments: VecDeque<Segment>,
     pub recovery_point: Offset,
-    pub cleaned: Option<Offset>,
-    pub snapshot_end: Offset,
+    pub cleaned_offset: Option<Offset>,
+    pub last_snapshot_offset: Offset,
     /// Producer snapshots that the folder lacks: offset and content, ascending.
-    pub owed_snapshots: Vec<(Offset, Vec<u8>)>,
+    pub missing_snapshots: Vec<(Offset, Vec<u8>)>,
     /// The epochs on disk are not those in memory.
     pub epochs_changed: bool,
     pub has_epochs_file: bool,
     /// Nobody knows whether the names of files and folder were synced.
-    pub names_unsynced: bool,
+    pub dir_dirty: bool,
     pub now_ms: i64,
 }
 
 /// What became of a batch. It is in the log only after the next [`PartitionLog::write`] succeeded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Admitted {
+pub struct AppendInfo {
     /// Offset of its first record.
     pub base_offset: Offset,
     /// Offset of its last record.
@@ -164,7 +164,7 @@ pub struct Admitted {
 
 /// What a write did.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Written {
+pub struct WriteSummary {
     /// The log's end after it.
     pub end: Offset,
     /// Bytes written.
@@ -187,13 +187,13 @@ pub struct ReadRequest {
 }
 
 /// Where the answer is.
-pub enum Read {
+pub enum ReadSource {
     /// Here: whole batches, maybe none.
     Memory(Vec<Bytes>),
     /// On disk.
     File(FileRead),
     /// In the bucket: it lies before [`PartitionLog::local_start`].
-    Bucket,
+    Remote,
 }
 
 /// What ListOffsets and ListTimestamps ask a search for. (Earliest and latest are [`LogState`]'s.)
@@ -208,58 +208,58 @@ pub enum TimestampQuery {
 }
 
 impl PartitionLog {
-    pub(crate) fn assemble(
+    pub(crate) fn new(
         disk: Arc<dyn Disk>,
-        buffers: Arc<Buffers>,
-        topic_file: Arc<TopicFile>,
-        files: Arc<FileBudget>,
+        buffers: Arc<BufferPool>,
+        metadata_file: Arc<PartitionMetadataFile>,
+        file_budget: Arc<FileBudget>,
         mut producer_share: ProducerShare,
-        mut parts: Parts,
+        mut loaded: LoadedLog,
     ) -> Self {
         // Who is forgotten soon anyway takes the place of nobody else.
-        parts.producers.expire(parts.config.producer_id_expiration_ms, parts.now_ms);
-        producer_share.fit(&mut parts.producers);
+        loaded.producers.expire(loaded.config.producer_id_expiration_ms, loaded.now_ms);
+        producer_share.enforce_limit(&mut loaded.producers);
         Self {
             disk,
             buffers,
-            topic_file,
-            files,
+            metadata_file,
+            file_budget,
             staged: None,
             roll_requested: None,
             is_truncating: false,
             has_readers: true,
-            dir: parts.dir,
-            partition: parts.partition,
-            topic_id: parts.topic_id,
-            config: parts.config,
-            state: parts.state,
-            epochs: parts.epochs,
-            producers: parts.producers,
+            dir: loaded.dir,
+            partition: loaded.partition,
+            topic_id: loaded.topic_id,
+            config: loaded.config,
+            state: loaded.state,
+            epochs: loaded.epochs,
+            producers: loaded.producers,
             producer_share,
-            segments: parts.segments,
-            tail: Tail::new(TAIL_CAP_DEFAULT),
+            segments: loaded.segments,
+            tail: TailCache::new(TAIL_CAP_DEFAULT),
             queue: Vec::new(),
-            copied: BytesMut::new(),
-            unsynced: Unsynced {
-                epochs: parts.epochs_changed,
-                has_epochs_file: parts.has_epochs_file,
-                folder: parts.names_unsynced,
-                names: parts.names_unsynced,
-                snapshots: parts.owed_snapshots,
-                snapshot_end: parts.snapshot_end,
-                ..Unsynced::default()
+            small_batches: BytesMut::new(),
+            flush_state: FlushState {
+                epochs_dirty: loaded.epochs_changed,
+                has_epochs_file: loaded.has_epochs_file,
+                parent_dirty: loaded.dir_dirty,
+                dir_dirty: loaded.dir_dirty,
+                pending_snapshots: loaded.missing_snapshots,
+                last_snapshot_offset: loaded.last_snapshot_offset,
+                ..FlushState::default()
             },
-            recovery_point: parts.recovery_point,
+            recovery_point: loaded.recovery_point,
             failure: None,
-            heard_ms: parts.now_ms,
-            cleaned: parts.cleaned,
-            tiered: 0,
-            tier_cleaned: 0,
-            compact_first: None,
-            uncovered: tier::Uncovered::default(),
-            compaction: None,
-            is_due: false,
-            swaps: Swaps::default(),
+            last_append_ms: loaded.now_ms,
+            cleaned_offset: loaded.cleaned_offset,
+            remote_end: 0,
+            remote_cleaned_offset: 0,
+            compact_before_copy_to: None,
+            tombstone_bound: tier::TombstoneBound::default(),
+            compaction_cancelled: None,
+            is_retention_pending: false,
+            swaps: SwapCounter::default(),
         }
     }
 
@@ -286,21 +286,21 @@ impl PartitionLog {
     /// Changes the settings, from the next append or plan on.
     pub fn set_config(&mut self, config: Arc<LogConfig>) {
         if config.compact {
-            self.expect_gaps();
+            self.allow_gaps();
         }
         if config.tiering.is_none() {
-            self.compact_first = None;
+            self.compact_before_copy_to = None;
         }
         self.config = config;
     }
 
     /// Whether batches may be missing between others. That outlives the setting which allowed for it.
     fn has_gaps(&self) -> bool {
-        self.cleaned.is_some()
+        self.cleaned_offset.is_some()
     }
 
-    fn expect_gaps(&mut self) {
-        self.cleaned.get_or_insert(self.state.start());
+    fn allow_gaps(&mut self) {
+        self.cleaned_offset.get_or_insert(self.state.start());
     }
 
     /// Start, end, high watermark.
@@ -310,10 +310,10 @@ impl PartitionLog {
 
     /// The first offset that a transaction still holds back, at most the high watermark.
     pub fn last_stable_offset(&self) -> Offset {
-        let watermark = self.state.high_watermark();
+        let high_watermark = self.state.high_watermark();
         self.producers
-            .first_unstable()
-            .map_or(watermark, |first| first.clamp(self.state.start(), watermark))
+            .first_unstable_offset()
+            .map_or(high_watermark, |first| first.clamp(self.state.start(), high_watermark))
     }
 
     /// Everything below survives a power loss.
@@ -343,10 +343,10 @@ impl PartitionLog {
     }
 
     /// Takes the log out of service: appends fail from now on.
-    pub fn fail(&mut self, why: &str) {
+    pub fn fail(&mut self, reason: &str) {
         if self.failure.is_none() {
-            tracing::error!(partition = %self.partition, why, "log is offline");
-            self.failure = Some(why.to_owned());
+            tracing::error!(partition = %self.partition, why = reason, "log is offline");
+            self.failure = Some(reason.to_owned());
         }
     }
 
@@ -367,11 +367,11 @@ impl PartitionLog {
 
     /// Lets go of the oldest records in memory until at most `keep` bytes are left; returns what was
     /// freed. The next appends add to the tail, up to its cap.
-    pub fn trim_tail(&mut self, keep: usize) -> usize {
-        if keep == 0 && self.queue.is_empty() {
-            self.copied = BytesMut::new();
+    pub fn trim_tail(&mut self, max_bytes: usize) -> usize {
+        if max_bytes == 0 && self.queue.is_empty() {
+            self.small_batches = BytesMut::new();
         }
-        self.tail.trim(keep)
+        self.tail.trim(max_bytes)
     }
 
     /// The tail's own bound: appends trim it to this. 0 keeps nothing.
@@ -408,7 +408,7 @@ impl PartitionLog {
             recovery_point: self.recovery_point,
             log_start: self.state.start(),
             high_watermark: self.state.high_watermark(),
-            cleaned: self.cleaned,
+            cleaned_offset: self.cleaned_offset,
         }
     }
 
@@ -419,7 +419,7 @@ impl PartitionLog {
 
     /// A new leader begins here, though it has not written yet.
     pub fn assign_epoch(&mut self, epoch: LeaderEpoch, start: Offset) {
-        self.unsynced.epochs |= self.epochs.assign(epoch, start);
+        self.flush_state.epochs_dirty |= self.epochs.assign(epoch, start);
     }
 
     /// The epoch of the newest record. A newer one may have begun, whose leader has written nothing.
@@ -440,6 +440,6 @@ impl PartitionLog {
     /// Forgets producers that were silent for too long, and those that are too many by now.
     pub fn expire_producers(&mut self, now: Now) {
         self.producers.expire(self.config.producer_id_expiration_ms, now.wall_ms);
-        self.producer_share.fit(&mut self.producers);
+        self.producer_share.enforce_limit(&mut self.producers);
     }
 }

@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use engine::Offset;
 
-use super::{PartitionLog, Read, ReadRequest, TimestampQuery};
+use super::{PartitionLog, ReadRequest, ReadSource, TimestampQuery};
 use crate::error::ReadError;
 use crate::job::{AbortedSearch, FileRead, ReadFrom, SearchSegment, SegmentPart, TimestampSearch};
-use crate::segment::fetch::Place;
-use crate::segment::index::{AbortedEntry, EntriesView};
+use crate::segment::fetch::BatchPosition;
+use crate::segment::index::{AbortedEntry, IndexView};
 use crate::segment::{Segment, name};
 
 /// Segments that one read may have to look into: more than one only where compaction left a gap.
@@ -20,45 +20,46 @@ impl PartitionLog {
     ///
     /// # Errors
     /// [`ReadError::OutOfRange`] when `from` is below the start or beyond the end.
-    pub fn read(&mut self, request: ReadRequest) -> Result<Read, ReadError> {
+    pub fn read(&mut self, request: ReadRequest) -> Result<ReadSource, ReadError> {
         let (start, end) = (self.state.start(), self.state.end());
         if request.from < start || request.from > end {
             return Err(ReadError::OutOfRange { offset: request.from, start, end });
         }
         let request = ReadRequest { limit: request.limit.min(end), ..request };
         if request.from >= request.limit {
-            return Ok(Read::Memory(Vec::new()));
+            return Ok(ReadSource::Memory(Vec::new()));
         }
-        if let Some(pieces) = self.tail.read(&request) {
-            return Ok(Read::Memory(pieces));
+        if let Some(chunks) = self.tail.read(&request) {
+            return Ok(ReadSource::Memory(chunks));
         }
         if request.from < self.local_start() && self.is_tiered() {
-            return Ok(Read::Bucket);
+            return Ok(ReadSource::Remote);
         }
         if request.max_bytes == 0 && !request.at_least_one {
             // Others have taken the room, or nothing was asked for: that is no reason to go to the disk.
-            return Ok(Read::Memory(Vec::new()));
+            return Ok(ReadSource::Memory(Vec::new()));
         }
         self.tail.was_missed = true;
-        let index = self.segment_of(request.from);
+        let index = self.segment_index_of(request.from);
         let mut parts = Vec::with_capacity(1);
         for segment in self.segments.range(index..).take(SEGMENTS_MAX) {
             if segment.base >= request.limit {
                 break;
             }
-            parts.push(self.part(segment, request.from));
+            parts.push(self.segment_part(segment, request.from));
         }
         let (disk, buffers) = (self.disk.clone(), self.buffers.clone());
-        let (epochs, has_gaps, look) = (self.epochs.clone(), self.has_gaps(), self.swaps.look());
-        Ok(Read::File(FileRead {
+        let (epochs, has_gaps, swap_snapshot) =
+            (self.epochs.clone(), self.has_gaps(), self.swaps.snapshot());
+        Ok(ReadSource::File(FileRead {
             disk,
             buffers,
-            files: Arc::clone(&self.files),
+            file_budget: Arc::clone(&self.file_budget),
             parts,
             request,
             epochs,
             has_gaps,
-            look,
+            swap_snapshot,
         }))
     }
 
@@ -69,8 +70,8 @@ impl PartitionLog {
     }
 
     /// Records that a consumer is reading. Without one, few committed records stay in memory.
-    pub fn note_consumer(&mut self) {
-        self.tail.note_consumer();
+    pub fn record_consumer_read(&mut self) {
+        self.tail.record_consumer_read();
     }
 
     /// Finds a record by time, or the time of one, among those that are here.
@@ -93,7 +94,7 @@ impl PartitionLog {
             from,
             epochs: self.epochs.clone(),
             has_gaps: self.has_gaps(),
-            look: self.swaps.look(),
+            swap_snapshot: self.swaps.snapshot(),
         }
     }
 
@@ -103,47 +104,49 @@ impl PartitionLog {
             return None;
         }
         let first = self.segments.partition_point(|segment| segment.end <= from);
-        let segments = self.segments.range(first..).filter(|segment| segment.aborted.len() > 0);
+        let segments = self.segments.range(first..).filter(|segment| segment.txn_index.len() > 0);
         let indexes: Vec<_> = segments
-            .map(|it| (name::file(&self.dir, it.base, name::TXN_INDEX), it.aborted.view_from(from)))
+            .map(|it| {
+                (name::file(&self.dir, it.base, name::TXN_INDEX), it.txn_index.view_from(from))
+            })
             .collect();
         (!indexes.is_empty()).then(|| AbortedSearch { disk: self.disk.clone(), indexes, from, to })
     }
 
     /// Where to look for aborted transactions that end in this segment or behind it.
-    pub(super) fn aborted_indexes(
-        &self,
-        first: usize,
-    ) -> Vec<(PathBuf, EntriesView<AbortedEntry>)> {
-        let with_aborted = self.segments.range(first..).filter(|one| one.aborted.len() > 0);
+    pub(super) fn aborted_indexes(&self, first: usize) -> Vec<(PathBuf, IndexView<AbortedEntry>)> {
+        let with_aborted =
+            self.segments.range(first..).filter(|segment| segment.txn_index.len() > 0);
         with_aborted
             .map(|segment| {
                 let path = name::file(&self.dir, segment.base, name::TXN_INDEX);
-                (path, segment.aborted.view(true))
+                (path, segment.txn_index.view(true))
             })
             .collect()
     }
 
     /// Number of the segment that holds `offset`, or the gap before which it lies.
-    pub(super) fn segment_of(&self, offset: Offset) -> usize {
+    pub(super) fn segment_index_of(&self, offset: Offset) -> usize {
         self.segments.partition_point(|segment| segment.base <= offset).saturating_sub(1)
     }
 
-    fn part(&self, segment: &Segment, from: Offset) -> SegmentPart {
+    fn segment_part(&self, segment: &Segment, from: Offset) -> SegmentPart {
         let relative = from - segment.base;
-        let read_from = match segment.offsets.floor_in_memory(relative) {
-            _ if relative <= 0 => ReadFrom::Place(Place::START),
-            Some(entry) => ReadFrom::Place(Place::of(entry, segment.base)),
-            None if let Some(place) = segment.cache.place(from) => ReadFrom::Place(place),
+        let read_from = match segment.offset_index.floor_in_memory(relative) {
+            _ if relative <= 0 => ReadFrom::Position(BatchPosition::START),
+            Some(entry) => ReadFrom::Position(BatchPosition::from_index_entry(entry, segment.base)),
+            None if let Some(position) = segment.cache.position_hint(from) => {
+                ReadFrom::Position(position)
+            }
             None => ReadFrom::Index(
                 name::file(&self.dir, segment.base, name::INDEX),
-                segment.offsets.view(false),
+                segment.offset_index.view(false),
                 relative,
             ),
         };
         let path = name::file(&self.dir, segment.base, name::LOG);
         // While compaction swaps files, the cached log may not match the indexes on disk.
-        let cached = || segment.cache.file().filter(|_| self.swaps.look().check(&path).is_ok());
+        let cached = || segment.cache.file().filter(|_| self.swaps.snapshot().check(&path).is_ok());
         SegmentPart {
             file: segment.file.clone().or_else(cached),
             cache: Arc::clone(&segment.cache),
@@ -157,15 +160,15 @@ impl PartitionLog {
 
     fn search_segment(&self, segment: &Segment) -> SearchSegment {
         SearchSegment {
-            log: name::file(&self.dir, segment.base, name::LOG),
-            index: name::file(&self.dir, segment.base, name::INDEX),
-            time_index: name::file(&self.dir, segment.base, name::TIME_INDEX),
+            log_path: name::file(&self.dir, segment.base, name::LOG),
+            offset_index_path: name::file(&self.dir, segment.base, name::INDEX),
+            time_index_path: name::file(&self.dir, segment.base, name::TIME_INDEX),
             base: segment.base,
             end: segment.end,
             size: segment.size,
-            largest: segment.largest.0,
-            offsets: segment.offsets.view(true),
-            times: segment.times.view(true),
+            max_timestamp: segment.max_timestamp_and_offset.0,
+            offset_index: segment.offset_index.view(true),
+            time_index: segment.time_index.view(true),
         }
     }
 }

@@ -10,10 +10,10 @@ use bytes::Bytes;
 use engine::{Now, Offset};
 use world::{File, OpenMode};
 
-use super::append::gather;
-use super::{PartitionLog, Written};
+use super::append::collect_buffers;
+use super::{PartitionLog, WriteSummary};
 use crate::error::AppendError;
-use crate::job::write::{Open, WriteJob, create_empty};
+use crate::job::write::{OpenFile, WriteJob, create_empty};
 use crate::segment::name;
 
 pub(super) struct Staged {
@@ -40,7 +40,7 @@ impl PartitionLog {
         let (new_base, count) = self.plan_run(&self.queue, now);
         self.roll_requested = None;
         let is_small = count == self.queue.len() && self.queued_bytes() < min_bytes;
-        let (open, position): (Open, u64) = match (new_base, self.segments.back()) {
+        let (open, position): (OpenFile, u64) = match (new_base, self.segments.back()) {
             // The empty segment must be removed first. This only follows a truncation or a gap.
             (Some(_), Some(active)) if active.size == 0 => return None,
             (Some(base), _) => (self.create_segment(base), 0),
@@ -56,8 +56,8 @@ impl PartitionLog {
             (None, None) => unreachable!("the first batch begins a segment"),
         };
         let run = &self.queue[..count];
-        let copied = run.iter().filter(|it| it.bytes.is_none()).map(|it| it.header.size).sum();
-        let buffers = gather(run, &mut self.copied.split_to(copied).freeze());
+        let small_bytes = run.iter().filter(|it| it.bytes.is_none()).map(|it| it.header.size).sum();
+        let buffers = collect_buffers(run, &mut self.small_batches.split_to(small_bytes).freeze());
         let job = WriteJob::new(open, position, buffers.clone());
         self.staged = Some(Box::new(Staged { job: job.clone(), new_base, count, buffers }));
         Some(job)
@@ -76,45 +76,49 @@ impl PartitionLog {
         is_requested && !self.is_truncating && self.failure.is_none()
     }
 
-    fn create_segment(&self, base: Offset) -> Open {
+    fn create_segment(&self, base: Offset) -> OpenFile {
         let (disk, dir, topic_id) = (Arc::clone(&self.disk), self.dir.clone(), self.topic_id);
-        let topic_file = self.segments.is_empty().then(|| Arc::clone(&self.topic_file));
+        let metadata_file = self.segments.is_empty().then(|| Arc::clone(&self.metadata_file));
         Box::new(move || {
-            if let Some(topic_file) = topic_file {
+            if let Some(metadata_file) = metadata_file {
                 disk.create_dir_all(&dir)?;
-                topic_file.make(&*disk, &dir, topic_id)?;
+                metadata_file.create(&*disk, &dir, topic_id)?;
             }
             create_empty(&*disk, &name::file(&dir, base, name::LOG))
         })
     }
 
     /// Adds the job's batches to the log. If it failed, the whole queue is dropped.
-    pub(super) fn complete(&mut self, staged: Staged, now: Now) -> Result<Written, AppendError> {
+    pub(super) fn complete(
+        &mut self,
+        staged: Staged,
+        now: Now,
+    ) -> Result<WriteSummary, AppendError> {
         let Staged { job, new_base, count, buffers } = staged;
         job.run();
-        let written = job.stop().expect("the job has run").and_then(|(file, written)| {
+        let result = job.stop().expect("the job has run").and_then(|(file, result)| {
             self.adopt(file, new_base);
-            written
+            result
         });
         if count == 0 {
-            if let Err(error) = &written {
+            if let Err(error) = &result {
                 tracing::warn!(partition = %self.partition, %error, "cannot roll a new segment");
             }
-            return Ok(Written {
+            return Ok(WriteSummary {
                 end: self.state.end(),
                 bytes: 0,
-                rolled: usize::from(written.is_ok()),
+                rolled: usize::from(result.is_ok()),
             });
         }
         let mut queue = std::mem::take(&mut self.queue);
-        if let Err(error) = written {
-            self.copied.clear();
+        if let Err(error) = result {
+            self.small_batches.clear();
             return Err(self.roll_back(&queue, &error));
         }
         self.queue.extend(queue.drain(count..));
         let bytes = buffers.iter().map(Bytes::len).sum();
-        self.take_run(&queue, buffers, now);
-        Ok(Written { end: self.state.end(), bytes, rolled: usize::from(new_base.is_some()) })
+        self.apply_run(&queue, buffers, now);
+        Ok(WriteSummary { end: self.state.end(), bytes, rolled: usize::from(new_base.is_some()) })
     }
 
     /// Cancels the job, or removes what it wrote. Blocks in that case.
@@ -123,7 +127,7 @@ impl PartitionLog {
         if let Some(Ok((file, _))) = staged.job.stop() {
             self.adopt(Arc::clone(&file), staged.new_base);
             if let Err(error) = self.remove_unused_bytes(&*file) {
-                self.failed_cut(&error);
+                self.fail_truncation(&error);
             }
         }
     }
@@ -139,11 +143,11 @@ impl PartitionLog {
     fn adopt(&mut self, file: Arc<dyn File>, new_base: Option<Offset>) {
         if let Some(base) = new_base {
             if self.segments.is_empty() {
-                self.note_new_folder();
+                self.mark_dir_created();
             }
-            self.unsynced.names = true;
+            self.flush_state.dir_dirty = true;
             let queue = std::mem::take(&mut self.queue);
-            self.add_segment(base, file, &queue, self.heard_ms);
+            self.add_segment(base, file, &queue, self.last_append_ms);
             self.queue = queue;
         } else if let Some(active) = self.segments.back_mut() {
             active.file = Some(file);

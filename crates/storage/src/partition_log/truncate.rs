@@ -11,27 +11,29 @@ use std::path::Path;
 use engine::Offset;
 use world::{Disk, File, OpenMode};
 
-use super::{Behind, PartitionLog};
+use super::{PartitionLog, ResetState};
 use crate::error::AppendError;
 use crate::log_dir::Checkpoint;
 use crate::recover;
 use crate::segment::lookup::check_entry;
 use crate::segment::mirror;
-use crate::segment::scan::{Depth, Scan};
+use crate::segment::scan::{Scan, ScanDepth};
 use crate::segment::{Segment, name};
 
 impl PartitionLog {
     /// What the checkpoint files are to say before [`Self::truncate_to`]: true of the log before it, after it,
     /// wherever a kill ends it, and when more is appended.
-    pub fn checkpoint_before_cut(&self, to: Offset) -> Checkpoint {
-        let known = self.checkpoint();
+    pub fn checkpoint_before_truncation(&self, to: Offset) -> Checkpoint {
+        let current = self.checkpoint();
         // The end comes to lie anywhere in the last segment that stays: `to` may be within a batch.
-        let kept = self.segments.iter().rfind(|segment| segment.base < to);
+        let last_kept = self.segments.iter().rfind(|segment| segment.base < to);
         Checkpoint {
-            recovery_point: known.recovery_point.min(kept.map_or(to, |segment| segment.base)),
-            high_watermark: known.high_watermark.min(to),
-            cleaned: known.cleaned.map(|cleaned| cleaned.min(to)),
-            ..known
+            recovery_point: current
+                .recovery_point
+                .min(last_kept.map_or(to, |segment| segment.base)),
+            high_watermark: current.high_watermark.min(to),
+            cleaned_offset: current.cleaned_offset.map(|offset| offset.min(to)),
+            ..current
         }
     }
 
@@ -39,7 +41,7 @@ impl PartitionLog {
     /// before it, after it, and wherever a kill ends it.
     pub fn checkpoint_before_start_at(&self, start: Offset) -> Checkpoint {
         let start = start.min(self.state.start());
-        Checkpoint { log_start: start, ..self.checkpoint_before_cut(start) }
+        Checkpoint { log_start: start, ..self.checkpoint_before_truncation(start) }
     }
 
     /// Cuts the log back so that it ends at `to`, or before it if `to` lies within a batch; returns the
@@ -48,7 +50,7 @@ impl PartitionLog {
     /// # Errors
     /// The log is out of service then.
     pub fn truncate_to(&mut self, to: Offset) -> Result<Offset, AppendError> {
-        self.drop_queue();
+        self.prepare_truncation();
         if to >= self.state.end() {
             return Ok(self.state.end());
         }
@@ -57,17 +59,17 @@ impl PartitionLog {
             self.truncate_fully_and_start_at(start)?;
             return Ok(start);
         }
-        let cut = match to < self.local_start() {
+        let result = match to < self.local_start() {
             // What lies before it is in the bucket.
             true => {
                 let (start, epochs) = (self.state.start(), self.epochs.clone());
-                self.begin(Behind { start, end: to, epochs, ..Behind::default() })
+                self.reset(ResetState { start, end: to, epochs, ..ResetState::default() })
             }
-            false => self.cut(to),
+            false => self.truncate_segments(to),
         };
-        match cut {
+        match result {
             Ok(()) => Ok(self.state.end()),
-            Err(error) => Err(self.failed_cut(&error)),
+            Err(error) => Err(self.fail_truncation(&error)),
         }
     }
 
@@ -78,83 +80,83 @@ impl PartitionLog {
     /// # Errors
     /// The log is out of service then.
     pub fn truncate_fully_and_start_at(&mut self, start: Offset) -> Result<(), AppendError> {
-        self.drop_queue();
-        match self.empty(start) {
+        self.prepare_truncation();
+        match self.reset_to(start) {
             Ok(()) => Ok(()),
-            Err(error) => Err(self.failed_cut(&error)),
+            Err(error) => Err(self.fail_truncation(&error)),
         }
     }
 
-    pub(super) fn drop_queue(&mut self) {
+    pub(super) fn prepare_truncation(&mut self) {
         assert!(self.queue.is_empty(), "a round is written before the log is cut");
-        assert!(!self.unsynced.in_flight, "a flush has ended before the log is cut");
-        self.copied.clear();
+        assert!(!self.flush_state.in_flight, "a flush has ended before the log is cut");
+        self.small_batches.clear();
     }
 
-    pub(super) fn failed_cut(&mut self, error: &io::Error) -> AppendError {
+    pub(super) fn fail_truncation(&mut self, error: &io::Error) -> AppendError {
         self.fail(&format!("cannot truncate {}: {error}", self.dir.display()));
         AppendError::Failed(error.to_string())
     }
 
-    fn cut(&mut self, to: Offset) -> io::Result<()> {
+    fn truncate_segments(&mut self, to: Offset) -> io::Result<()> {
         self.swaps.begin_truncation();
         while self.segments.len() > 1 && self.segments.back().is_some_and(|last| last.base >= to) {
-            let gone = self.segments.pop_back().expect("there is more than one");
-            recover::remove_segment(&*self.disk, &self.dir, gone.base)?;
+            let removed = self.segments.pop_back().expect("there is more than one");
+            recover::remove_segment(&*self.disk, &self.dir, removed.base)?;
         }
         let interval = self.config.index_interval_bytes;
         let segment = self.segments.back_mut().expect("a log that has an end has a segment");
         let file = segment.open(&*self.disk, &self.dir)?;
-        let mut kept = indexed_before(&*self.disk, &self.dir, segment, &*file, to)?;
+        let mut truncated = rewind_to_index_entry(&*self.disk, &self.dir, segment, &*file, to)?;
         let offsets = segment.base..segment.end;
-        let mut scan = Scan::new(&*file, kept.size, segment.size, offsets, Depth::Headers);
-        while let Ok(seen) = scan.step()? {
-            if seen.header.last_offset() >= to {
+        let mut scan = Scan::new(&*file, truncated.size, segment.size, offsets, ScanDepth::Headers);
+        while let Ok(scanned) = scan.step()? {
+            if scanned.header.last_offset() >= to {
                 break;
             }
-            kept.take(&seen.header, interval);
+            truncated.record_batch(&scanned.header, interval);
         }
-        if kept.end < self.state.start() {
+        if truncated.end < self.state.start() {
             // The start lies within the batch that goes.
-            return self.empty(self.state.start());
+            return self.reset_to(self.state.start());
         }
-        file.set_len(kept.size)?;
+        file.set_len(truncated.size)?;
         file.sync_data()?;
         // A removed segment that a power loss brings back would be taken for what follows.
         self.disk.sync_dir(&self.dir)?;
-        kept.file = Some(file);
-        kept.touched_ms = segment.touched_ms;
-        kept.flushed_size = kept.size;
-        kept.aborted = segment.aborted.clone();
-        *segment = kept;
-        self.after_cut()
+        truncated.file = Some(file);
+        truncated.last_modified_ms = segment.last_modified_ms;
+        truncated.flushed_size = truncated.size;
+        truncated.txn_index = segment.txn_index.clone();
+        *segment = truncated;
+        self.finish_truncation()
     }
 
-    fn after_cut(&mut self) -> io::Result<()> {
+    fn finish_truncation(&mut self) -> io::Result<()> {
         let segment = self.segments.back_mut().expect("the caller kept one");
         let end = segment.end;
         let path = name::file(&self.dir, segment.base, name::TXN_INDEX);
-        if segment.aborted.len() > 0 {
-            let all = segment.aborted.view(true).all(&*self.disk, &path)?;
-            let good = all.iter().take_while(|entry| entry.last_offset < end).count();
-            segment.aborted.truncate(good);
+        if segment.txn_index.len() > 0 {
+            let entries = segment.txn_index.view(true).read_entries(&*self.disk, &path)?;
+            let valid_count = entries.iter().take_while(|entry| entry.last_offset < end).count();
+            segment.txn_index.truncate(valid_count);
         }
         self.sync_transaction_indexes()?;
         self.state.truncate(end);
-        self.give_compaction_up();
+        self.abort_compaction();
         self.tail.trim(0);
         self.recovery_point = self.recovery_point.min(end);
-        self.unsynced.names = true;
-        self.unsynced.epochs |= self.epochs.truncate_end(end);
+        self.flush_state.dir_dirty = true;
+        self.flush_state.epochs_dirty |= self.epochs.truncate_end(end);
         for (offset, bytes) in
-            self.unsynced.snapshots.drain(..).filter(|(offset, _)| *offset <= end)
+            self.flush_state.pending_snapshots.drain(..).filter(|(offset, _)| *offset <= end)
         {
             let path = name::file(&self.dir, offset, name::SNAPSHOT);
             self.disk.write_atomic(&path, &bytes)?;
         }
         let mut snapshots = recover::list_snapshots(&*self.disk, &self.dir)?;
-        recover::keep_snapshots(&*self.disk, &self.dir, &mut snapshots, &self.segments)?;
-        self.unsynced.snapshot_end = snapshots.last().copied().unwrap_or(0);
+        recover::prune_snapshots(&*self.disk, &self.dir, &mut snapshots, &self.segments)?;
+        self.flush_state.last_snapshot_offset = snapshots.last().copied().unwrap_or(0);
         // Nobody comes to be known by a cut.
         if !self.producers.is_empty() {
             let loaded = recover::load_producers(
@@ -162,11 +164,12 @@ impl PartitionLog {
                 &self.dir,
                 &snapshots,
                 &self.segments,
-                self.heard_ms,
+                self.last_append_ms,
             )?;
-            (self.producers, self.unsynced.snapshots) = (loaded.producers, loaded.owed);
+            (self.producers, self.flush_state.pending_snapshots) =
+                (loaded.producers, loaded.missing_snapshots);
             self.producers.commit(self.state.high_watermark());
-            self.producer_share.fit(&mut self.producers);
+            self.producer_share.enforce_limit(&mut self.producers);
         }
         Ok(())
     }
@@ -174,10 +177,10 @@ impl PartitionLog {
     /// Must precede a producer snapshot, because recovery trusts the index entries below it.
     fn sync_transaction_indexes(&self) -> io::Result<()> {
         for segment in &self.segments {
-            let Some(unwritten) = segment.aborted.unwritten() else { continue };
+            let Some(pending) = segment.txn_index.pending_write() else { continue };
             let path = name::file(&self.dir, segment.base, name::TXN_INDEX);
             let file = mirror::open(&*self.disk, &path, OpenMode::Create)?;
-            unwritten.write(&*file)?;
+            pending.write(&*file)?;
             file.sync_data()?;
             self.disk.sync_dir(&self.dir)?;
         }
@@ -185,14 +188,14 @@ impl PartitionLog {
     }
 
     /// The next record gets `start`, and nothing is before it.
-    fn empty(&mut self, start: Offset) -> io::Result<()> {
-        self.begin(Behind { start, end: start, ..Behind::default() })
+    fn reset_to(&mut self, start: Offset) -> io::Result<()> {
+        self.reset(ResetState { start, end: start, ..ResetState::default() })
     }
 }
 
 /// A segment as it was before the last batch came that its index names and that ends before `to`: only what follows has to be
 /// walked. Without such a batch, or if the index is not right, it is as it was before the first.
-fn indexed_before(
+fn rewind_to_index_entry(
     disk: &dyn Disk,
     dir: &Path,
     segment: &Segment,
@@ -200,21 +203,25 @@ fn indexed_before(
     to: Offset,
 ) -> io::Result<Segment> {
     let base = segment.base;
-    let mut before = Segment::new(base, segment.created_ms);
-    let offsets = segment.offsets.view(true).all(disk, &name::file(dir, base, name::INDEX));
-    let times = segment.times.view(true).all(disk, &name::file(dir, base, name::TIME_INDEX));
-    let (Ok(offsets), Ok(times)) = (offsets, times) else { return Ok(before) };
-    let count = offsets.partition_point(|entry| base + Offset::from(entry.offset) < to);
-    let Some(last) = offsets[..count].last() else { return Ok(before) };
+    let mut rewound = Segment::new(base, segment.created_ms);
+    let offset_entries =
+        segment.offset_index.view(true).read_entries(disk, &name::file(dir, base, name::INDEX));
+    let time_entries =
+        segment.time_index.view(true).read_entries(disk, &name::file(dir, base, name::TIME_INDEX));
+    let (Ok(offset_entries), Ok(time_entries)) = (offset_entries, time_entries) else {
+        return Ok(rewound);
+    };
+    let count = offset_entries.partition_point(|entry| base + Offset::from(entry.offset) < to);
+    let Some(last) = offset_entries[..count].last() else { return Ok(rewound) };
     if check_entry(file, base, segment.size, *last)?.is_err() {
-        return Ok(before);
+        return Ok(rewound);
     }
-    before.offsets = segment.offsets.clone();
-    before.offsets.truncate(count);
-    let count = times.partition_point(|entry| entry.offset <= last.offset);
-    before.times = segment.times.clone();
-    before.times.truncate(count);
-    before.first_timestamp = segment.first_timestamp;
-    before.resume_at(*last, times[..count].last().copied());
-    Ok(before)
+    rewound.offset_index = segment.offset_index.clone();
+    rewound.offset_index.truncate(count);
+    let count = time_entries.partition_point(|entry| entry.offset <= last.offset);
+    rewound.time_index = segment.time_index.clone();
+    rewound.time_index.truncate(count);
+    rewound.first_timestamp = segment.first_timestamp;
+    rewound.resume_at(*last, time_entries[..count].last().copied());
+    Ok(rewound)
 }

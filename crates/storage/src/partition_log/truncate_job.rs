@@ -9,11 +9,11 @@ use std::sync::Arc;
 use bytes::BytesMut;
 use engine::Offset;
 
-use super::tier::Uncovered;
-use super::{Behind, PartitionLog};
+use super::tier::TombstoneBound;
+use super::{PartitionLog, ResetState};
 use crate::error::AppendError;
-use crate::producer_share::ProducerShare;
-use crate::tail::Tail;
+use crate::producer_budget::ProducerShare;
+use crate::tail_cache::TailCache;
 
 /// What a truncation leaves of a log.
 pub enum Truncation {
@@ -22,45 +22,45 @@ pub enum Truncation {
     /// See [`PartitionLog::truncate_fully_and_start_at`].
     StartAt(Offset),
     /// See [`PartitionLog::begin_behind`].
-    Behind(Behind),
+    ResetToRemoteEnd(ResetState),
 }
 
 /// Truncates a log's files.
 pub struct TruncateJob {
-    copy: Box<PartitionLog>,
+    log: Box<PartitionLog>,
     truncation: Truncation,
-    aside: Option<PathBuf>,
+    stray_dir: Option<PathBuf>,
 }
 
 /// The result of a [`TruncateJob`], for [`PartitionLog::truncated`].
-pub struct TruncateTicket {
-    copy: Box<PartitionLog>,
+pub struct TruncateOutcome {
+    log: Box<PartitionLog>,
     result: Result<(), AppendError>,
 }
 
 impl TruncateJob {
     /// Keeps the affected segments in the directory `aside`, for a truncation that removes committed records.
     #[must_use]
-    pub fn setting_aside(self, aside: PathBuf) -> Self {
-        Self { aside: Some(aside), ..self }
+    pub fn with_stray_dir(self, stray_dir: PathBuf) -> Self {
+        Self { stray_dir: Some(stray_dir), ..self }
     }
 
     /// Blocks.
-    pub fn run(self) -> TruncateTicket {
-        let Self { mut copy, truncation, aside } = self;
+    pub fn run(self) -> TruncateOutcome {
+        let Self { mut log, truncation, stray_dir } = self;
         let from = if let Truncation::To(offset) = truncation { offset } else { 0 };
         // The replica must follow its leader even if the records cannot be kept.
-        if let Some(aside) = aside
-            && let Err(error) = copy.set_aside_from(from, &aside)
+        if let Some(stray_dir) = stray_dir
+            && let Err(error) = log.set_aside_from(from, &stray_dir)
         {
-            tracing::warn!(path = %aside.display(), %error, "cannot keep all truncated records");
+            tracing::warn!(path = %stray_dir.display(), %error, "cannot keep all truncated records");
         }
         let result = match truncation {
-            Truncation::To(offset) => copy.truncate_to(offset).map(drop),
-            Truncation::StartAt(offset) => copy.truncate_fully_and_start_at(offset),
-            Truncation::Behind(behind) => copy.begin_behind(behind),
+            Truncation::To(offset) => log.truncate_to(offset).map(drop),
+            Truncation::StartAt(offset) => log.truncate_fully_and_start_at(offset),
+            Truncation::ResetToRemoteEnd(reset) => log.reset_to_remote_end(reset),
         };
-        TruncateTicket { copy, result }
+        TruncateOutcome { log, result }
     }
 }
 
@@ -68,19 +68,19 @@ impl PartitionLog {
     /// Starts a truncation. No other job of this log may be running.
     pub fn truncate_job(&mut self, truncation: Truncation) -> TruncateJob {
         assert!(!self.is_truncating, "one truncation runs at a time");
-        self.drop_queue();
-        self.give_compaction_up();
+        self.prepare_truncation();
+        self.abort_compaction();
         // Reads and uploads that are in flight must not take a shortened file for a corrupt one.
         self.swaps.begin();
         self.is_truncating = true;
-        if let Truncation::Behind(behind) = &truncation {
-            self.tiered = self.tiered.max(behind.end);
+        if let Truncation::ResetToRemoteEnd(reset) = &truncation {
+            self.remote_end = self.remote_end.max(reset.end);
         }
-        let copy = Box::new(Self {
+        let log = Box::new(Self {
             disk: Arc::clone(&self.disk),
             buffers: Arc::clone(&self.buffers),
-            topic_file: Arc::clone(&self.topic_file),
-            files: Arc::clone(&self.files),
+            metadata_file: Arc::clone(&self.metadata_file),
+            file_budget: Arc::clone(&self.file_budget),
             dir: self.dir.clone(),
             partition: self.partition.clone(),
             config: Arc::clone(&self.config),
@@ -88,18 +88,18 @@ impl PartitionLog {
             producers: self.producers.clone(),
             producer_share: ProducerShare::new(Arc::default()),
             segments: self.segments.clone(),
-            tail: Tail::new(0),
+            tail: TailCache::new(0),
             queue: Vec::new(),
-            copied: BytesMut::new(),
+            small_batches: BytesMut::new(),
             staged: None,
-            unsynced: self.unsynced.clone(),
+            flush_state: self.flush_state.clone(),
             failure: None,
-            compaction: None,
+            compaction_cancelled: None,
             swaps: self.swaps.clone(),
-            uncovered: Uncovered::default(),
+            tombstone_bound: TombstoneBound::default(),
             ..*self
         });
-        TruncateJob { copy, truncation, aside: None }
+        TruncateJob { log, truncation, stray_dir: None }
     }
 
     /// Whether a [`TruncateJob`] has not been completed yet.
@@ -111,19 +111,19 @@ impl PartitionLog {
     ///
     /// # Errors
     /// The job failed, and the log is offline.
-    pub fn truncated(&mut self, ticket: TruncateTicket) -> Result<(), AppendError> {
-        let TruncateTicket { copy, result } = ticket;
+    pub fn complete_truncation(&mut self, outcome: TruncateOutcome) -> Result<(), AppendError> {
+        let TruncateOutcome { log, result } = outcome;
         self.is_truncating = false;
-        self.state = copy.state;
-        self.epochs = copy.epochs;
-        self.producers = copy.producers;
-        self.segments = copy.segments;
-        self.unsynced = copy.unsynced;
-        self.recovery_point = copy.recovery_point;
-        self.failure = self.failure.take().or(copy.failure);
-        self.producer_share.fit(&mut self.producers);
+        self.state = log.state;
+        self.epochs = log.epochs;
+        self.producers = log.producers;
+        self.segments = log.segments;
+        self.flush_state = log.flush_state;
+        self.recovery_point = log.recovery_point;
+        self.failure = self.failure.take().or(log.failure);
+        self.producer_share.enforce_limit(&mut self.producers);
         self.tail.trim(0);
-        self.give_compaction_up();
+        self.abort_compaction();
         result
     }
 }

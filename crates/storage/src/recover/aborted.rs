@@ -9,38 +9,39 @@ use std::io;
 
 use wire::record::ControlType;
 
-use super::Opening;
-use super::folder::Folder;
-use super::producers::{Loaded, load_producers, walk};
-use crate::segment::index::{AbortedEntry, Entries, Entry};
+use super::LoadParams;
+use super::listing::DirListing;
+use super::producers::{LoadedProducers, for_each_header, load_producers};
+use crate::segment::index::{AbortedEntry, Entry, Index};
 use crate::segment::{Segment, name};
 
 /// Sets the abort entries of every segment. Blocks.
 pub(super) fn restore(
-    opening: &Opening<'_>,
-    folder: &Folder,
-    loaded: &Loaded,
+    params: &LoadParams<'_>,
+    listing: &DirListing,
+    loaded: &LoadedProducers,
     segments: &mut VecDeque<Segment>,
 ) -> io::Result<()> {
-    let Opening { disk, dir, now_ms, .. } = opening;
-    let has_indexes = folder.indexes.iter().any(|(_, kind)| *kind == name::TXN_INDEX);
+    let LoadParams { disk, dir, now_ms, .. } = params;
+    let has_indexes = listing.indexes.iter().any(|(_, kind)| *kind == name::TXN_INDEX);
     // Retention may have removed them too. Then the segments are searched in vain, but only once.
-    let are_deleted = folder.has_aborts && !has_indexes;
-    let (mut earlier, mut has_aborts) = (None, has_indexes);
+    let are_deleted = listing.has_aborts && !has_indexes;
+    let (mut earlier_replay, mut has_aborts) = (None, has_indexes);
     for index in 0..segments.len() {
         let (base, end) = (segments[index].base, segments[index].end);
         let read = |kind| {
-            folder
+            listing
                 .indexes
                 .contains(&(base, kind))
                 .then(|| disk.read(&name::file(dir, base, kind)))
                 .transpose()
         };
         let (bytes, copy) = (read(name::TXN_INDEX)?.unwrap_or_default(), read(name::TXN_COPY)?);
-        let stored: Vec<_> = bytes.chunks_exact(AbortedEntry::LEN).map(AbortedEntry::get).collect();
-        let is_here = |entry: &AbortedEntry| (base..end).contains(&entry.last_offset);
-        let is_lost =
-            bytes.is_empty() && is_lost(opening, folder, loaded, &segments[index], are_deleted)?;
+        let stored: Vec<_> =
+            bytes.chunks_exact(AbortedEntry::LEN).map(AbortedEntry::decode).collect();
+        let is_in_segment = |entry: &AbortedEntry| (base..end).contains(&entry.last_offset);
+        let is_lost = bytes.is_empty()
+            && has_unindexed_abort(params, listing, loaded, &segments[index], are_deleted)?;
         has_aborts |= is_lost;
         if is_lost {
             // If the broker stops before the next flush, this file makes the next start look again.
@@ -52,31 +53,41 @@ pub(super) fn restore(
             && stored.is_sorted_by(|a, b| a.last_offset < b.last_offset)
             && stored
                 .iter()
-                .all(|it| is_here(it) && (0..it.last_offset).contains(&it.first_offset));
-        if !is_well_formed && earlier.is_none() && base < loaded.from {
-            let usable = folder.snapshots.partition_point(|offset| *offset <= base);
-            earlier =
-                Some(load_producers(*disk, dir, &folder.snapshots[..usable], segments, *now_ms)?);
+                .all(|it| is_in_segment(it) && (0..it.last_offset).contains(&it.first_offset));
+        if !is_well_formed && earlier_replay.is_none() && base < loaded.replay_start {
+            let usable_count = listing.snapshots.partition_point(|offset| *offset <= base);
+            earlier_replay = Some(load_producers(
+                *disk,
+                dir,
+                &listing.snapshots[..usable_count],
+                segments,
+                *now_ms,
+            )?);
         }
-        let replay = earlier.as_ref().filter(|_| !is_well_formed).unwrap_or(loaded);
-        let synced = if is_well_formed {
-            loaded.from.max(opening.recovery_point.unwrap_or(0))
+        let replay = earlier_replay.as_ref().filter(|_| !is_well_formed).unwrap_or(loaded);
+        let trusted_below = if is_well_formed {
+            loaded.replay_start.max(params.recovery_point.unwrap_or(0))
         } else {
             base
         };
-        let kept = stored.iter().take_while(|it| is_here(it) && it.last_offset < synced).count();
-        let mut entries = Entries::on_disk(kept, kept < stored.len() || !is_well_formed);
-        if kept > 0 && copy.is_none() {
+        let kept_count = stored
+            .iter()
+            .take_while(|it| is_in_segment(it) && it.last_offset < trusted_below)
+            .count();
+        let mut entries = Index::on_disk(kept_count, kept_count < stored.len() || !is_well_formed);
+        if kept_count > 0 && copy.is_none() {
             // Kafka writes no copy.
             disk.write_atomic(&name::file(dir, base, name::TXN_COPY), &bytes)?;
         }
-        for entry in replay.aborted.iter().filter(|it| is_here(it) && it.last_offset >= synced) {
+        for entry in
+            replay.aborted.iter().filter(|it| is_in_segment(it) && it.last_offset >= trusted_below)
+        {
             entries.push(*entry);
         }
-        segments[index].aborted = entries;
+        segments[index].txn_index = entries;
     }
     let marker = dir.join(name::HAS_ABORTS);
-    match (folder.has_aborts, has_aborts) {
+    match (listing.has_aborts, has_aborts) {
         (false, true) => disk.write_atomic(&marker, &[]),
         (true, false) => disk.remove_file(&marker),
         _ => Ok(()),
@@ -85,23 +96,24 @@ pub(super) fn restore(
 
 /// Whether a segment without index entries has an abort marker. That is normal for most segments, so unless all
 /// transaction indexes `are_deleted`, only those with an empty file or without an offset index are searched.
-fn is_lost(
-    opening: &Opening<'_>,
-    folder: &Folder,
-    loaded: &Loaded,
+fn has_unindexed_abort(
+    params: &LoadParams<'_>,
+    listing: &DirListing,
+    loaded: &LoadedProducers,
     segment: &Segment,
     are_deleted: bool,
 ) -> io::Result<bool> {
-    let has_file = |kind| folder.indexes.contains(&(segment.base, kind));
+    let has_file = |kind| listing.indexes.contains(&(segment.base, kind));
     // Compaction removes aborted records and the index, but keeps their markers for a while.
-    let is_compacted = opening.cleaned.is_some_and(|cleaned| segment.end <= cleaned);
-    let is_replayed = segment.base >= loaded.from.max(opening.recovery_point.unwrap_or(0));
+    let is_compacted =
+        params.cleaned_offset.is_some_and(|cleaned_offset| segment.end <= cleaned_offset);
+    let is_replayed = segment.base >= loaded.replay_start.max(params.recovery_point.unwrap_or(0));
     let mut has_abort = false;
     if !is_compacted
         && !is_replayed
         && (are_deleted || has_file(name::TXN_INDEX) || !has_file(name::INDEX))
     {
-        walk(opening.disk, &opening.dir, segment, 0, |_, marker| {
+        for_each_header(params.disk, &params.dir, segment, 0, |_, marker| {
             has_abort |= marker.is_some_and(|it| it.kind == ControlType::Abort);
         })?;
     }

@@ -10,8 +10,8 @@ use wire::record::Header;
 use world::{Disk, OpenMode};
 
 use crate::segment::index::{AbortedEntry, OffsetEntry};
-use crate::segment::lookup::Lookup;
-use crate::segment::scan::{Depth, Scan};
+use crate::segment::lookup::IndexLookup;
+use crate::segment::scan::{Scan, ScanDepth};
 use crate::segment::{Segment, name};
 
 /// A snapshot holds the last batch of each producer; to know again the four before it, so much of the
@@ -21,13 +21,13 @@ const HISTORY_BYTES: u64 = 8 << 20;
 const HISTORY_SEGMENTS_MAX: usize = 8;
 
 /// What [`load_producers`] found.
-pub(crate) struct Loaded {
+pub(crate) struct LoadedProducers {
     pub producers: Producers,
     /// The snapshot's offset, or where the replay began without one.
-    pub from: Offset,
+    pub replay_start: Offset,
     /// Snapshots for the segments that begin beyond it, which a kill has kept from being written, or which are damaged: offset
     /// and content, ascending.
-    pub owed: Vec<(Offset, Vec<u8>)>,
+    pub missing_snapshots: Vec<(Offset, Vec<u8>)>,
     /// The aborts that the replay found, in log order.
     pub aborted: Vec<AbortedEntry>,
 }
@@ -40,11 +40,11 @@ pub(crate) fn load_producers(
     snapshots: &[Offset],
     segments: &VecDeque<Segment>,
     now_ms: i64,
-) -> io::Result<Loaded> {
-    let mut loaded = Loaded {
+) -> io::Result<LoadedProducers> {
+    let mut loaded = LoadedProducers {
         producers: Producers::default(),
-        from: segments.front().map_or(0, |first| first.base),
-        owed: Vec::new(),
+        replay_start: segments.front().map_or(0, |first| first.base),
+        missing_snapshots: Vec::new(),
         aborted: Vec::new(),
     };
     for offset in snapshots.iter().rev() {
@@ -52,7 +52,7 @@ pub(crate) fn load_producers(
         let decoded = disk.read(&path).map(|bytes| snapshot::decode(&bytes, now_ms))?;
         match decoded {
             Ok(producers) => {
-                (loaded.producers, loaded.from) = (producers, *offset);
+                (loaded.producers, loaded.replay_start) = (producers, *offset);
                 break;
             }
             Err(problem) => {
@@ -65,7 +65,7 @@ pub(crate) fn load_producers(
         }
     }
     if !loaded.producers.is_empty() {
-        remember(disk, dir, segments, &mut loaded)?;
+        load_recent_batches(disk, dir, segments, &mut loaded)?;
     }
     replay(disk, dir, segments, &mut loaded, now_ms)?;
     Ok(loaded)
@@ -75,21 +75,23 @@ fn replay(
     disk: &dyn Disk,
     dir: &Path,
     segments: &VecDeque<Segment>,
-    loaded: &mut Loaded,
+    loaded: &mut LoadedProducers,
     now_ms: i64,
 ) -> io::Result<()> {
-    for segment in segments.iter().filter(|segment| segment.end > loaded.from) {
-        if segment.base > loaded.from {
-            loaded.owed.push((segment.base, snapshot::encode(&loaded.producers)));
+    for segment in segments.iter().filter(|segment| segment.end > loaded.replay_start) {
+        if segment.base > loaded.replay_start {
+            loaded.missing_snapshots.push((segment.base, snapshot::encode(&loaded.producers)));
         }
-        let relative = loaded.from - segment.base;
+        let relative = loaded.replay_start - segment.base;
         let position = position_of(disk, dir, segment, relative)?;
-        walk(disk, dir, segment, position, |header, marker| {
-            if header.base_offset >= loaded.from {
+        for_each_header(disk, dir, segment, position, |header, marker| {
+            if header.base_offset >= loaded.replay_start {
                 // When they came nobody knows: who copies old records writes old timestamps.
                 let applied = loaded.producers.apply(header, marker, now_ms);
-                let ended = applied.and_then(|(_, ended)| ended);
-                loaded.aborted.extend(ended.filter(|it| it.is_abort).map(AbortedEntry::from));
+                let completed_txn = applied.and_then(|(_, completed_txn)| completed_txn);
+                loaded
+                    .aborted
+                    .extend(completed_txn.filter(|it| it.is_abort).map(AbortedEntry::from));
             }
         })?;
     }
@@ -97,51 +99,59 @@ fn replay(
 }
 
 /// Looks at the batches just below the snapshot, in as many segments as [`HISTORY_BYTES`] span.
-fn remember(
+fn load_recent_batches(
     disk: &dyn Disk,
     dir: &Path,
     segments: &VecDeque<Segment>,
-    loaded: &mut Loaded,
+    loaded: &mut LoadedProducers,
 ) -> io::Result<()> {
-    let below = segments.partition_point(|segment| segment.base < loaded.from);
-    let mut left = HISTORY_BYTES;
-    let mut runs = Vec::new();
-    for segment in segments.range(..below).rev() {
-        let upto = if segment.end <= loaded.from {
+    let count = segments.partition_point(|segment| segment.base < loaded.replay_start);
+    let mut remaining_bytes = HISTORY_BYTES;
+    let mut ranges = Vec::new();
+    for segment in segments.range(..count).rev() {
+        let end_position = if segment.end <= loaded.replay_start {
             segment.size
         } else {
-            position_of(disk, dir, segment, loaded.from - segment.base)?
+            position_of(disk, dir, segment, loaded.replay_start - segment.base)?
         };
-        runs.push((segment, entry_below(disk, dir, segment, upto.saturating_sub(left))?));
-        left = left.saturating_sub(upto);
-        if left == 0 || runs.len() == HISTORY_SEGMENTS_MAX {
+        ranges.push((
+            segment,
+            indexed_position_before(
+                disk,
+                dir,
+                segment,
+                end_position.saturating_sub(remaining_bytes),
+            )?,
+        ));
+        remaining_bytes = remaining_bytes.saturating_sub(end_position);
+        if remaining_bytes == 0 || ranges.len() == HISTORY_SEGMENTS_MAX {
             break;
         }
     }
     let mut headers: Vec<Header> = Vec::new();
-    for (segment, position) in runs.into_iter().rev() {
-        walk(disk, dir, segment, position, |header, _| {
-            if header.next_offset() <= loaded.from && header.has_producer() {
+    for (segment, position) in ranges.into_iter().rev() {
+        for_each_header(disk, dir, segment, position, |header, _| {
+            if header.next_offset() <= loaded.replay_start && header.has_producer() {
                 headers.push(*header);
             }
         })?;
     }
-    loaded.producers.remember(&headers);
+    loaded.producers.restore_older_batches(&headers);
     Ok(())
 }
 
-pub(super) fn walk(
+pub(super) fn for_each_header(
     disk: &dyn Disk,
     dir: &Path,
     segment: &Segment,
     position: u64,
-    mut each: impl FnMut(&Header, Option<wire::record::EndMarker>),
+    mut visit: impl FnMut(&Header, Option<wire::record::EndMarker>),
 ) -> io::Result<()> {
     let file = disk.open(&name::file(dir, segment.base, name::LOG), OpenMode::Read)?;
     let offsets = segment.base..segment.end;
-    let mut scan = Scan::new(&*file, position, segment.size, offsets, Depth::Headers);
-    while let Ok(seen) = scan.step()? {
-        each(&seen.header, seen.marker);
+    let mut scan = Scan::new(&*file, position, segment.size, offsets, ScanDepth::Headers);
+    while let Ok(scanned) = scan.step()? {
+        visit(&scanned.header, scanned.marker);
     }
     Ok(())
 }
@@ -152,19 +162,25 @@ fn position_of(disk: &dyn Disk, dir: &Path, segment: &Segment, relative: i64) ->
         return Ok(0);
     }
     let path = name::file(dir, segment.base, name::INDEX);
-    let (base, size, entries) = (segment.base, segment.size, &segment.offsets.view(true));
+    let (base, size, entries) = (segment.base, segment.size, &segment.offset_index.view(true));
     let log = &*disk.open(&name::file(dir, base, name::LOG), OpenMode::Read)?;
-    let entry = Lookup { disk, index: &path, entries, log, base, size }.floor(relative)?;
+    let entry =
+        IndexLookup { disk, index_path: &path, entries, log, base, size }.floor(relative)?;
     Ok(entry.map_or(0, |entry| u64::from(entry.position)))
 }
 
 /// The last indexed position that is at most `position`.
-fn entry_below(disk: &dyn Disk, dir: &Path, segment: &Segment, position: u64) -> io::Result<u64> {
-    if position == 0 || segment.offsets.len() == 0 {
+fn indexed_position_before(
+    disk: &dyn Disk,
+    dir: &Path,
+    segment: &Segment,
+    position: u64,
+) -> io::Result<u64> {
+    if position == 0 || segment.offset_index.len() == 0 {
         return Ok(0);
     }
     let path = name::file(dir, segment.base, name::INDEX);
-    let all: Vec<OffsetEntry> = segment.offsets.view(true).all(disk, &path)?;
-    let after = all.partition_point(|entry| u64::from(entry.position) <= position);
-    position_of(disk, dir, segment, all[..after].last().map_or(0, |entry| entry.offset.into()))
+    let entries: Vec<OffsetEntry> = segment.offset_index.view(true).read_entries(disk, &path)?;
+    let after = entries.partition_point(|entry| u64::from(entry.position) <= position);
+    position_of(disk, dir, segment, entries[..after].last().map_or(0, |entry| entry.offset.into()))
 }

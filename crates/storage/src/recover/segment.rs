@@ -12,150 +12,178 @@ use engine::{LeaderEpoch, Offset};
 use wire::record::Header;
 use world::{File, OpenMode};
 
-use super::Opening;
-use super::folder::Folder;
+use super::LoadParams;
+use super::listing::DirListing;
 use crate::error::OpenError;
-use crate::segment::index::{Entries, Entry, OffsetEntry, TimeEntry, read_one};
-use crate::segment::lookup::{Lookup, check_entry};
-use crate::segment::scan::{Depth, Ending, Scan};
+use crate::segment::index::{Entry, Index, OffsetEntry, TimeEntry, read_entry};
+use crate::segment::lookup::{IndexLookup, check_entry};
+use crate::segment::scan::{Scan, ScanDepth, ScanEnd};
 use crate::segment::{Segment, name};
 
 /// What opening a segment found.
-pub(super) struct Found {
+pub(super) struct OpenedSegment {
     pub segment: Segment,
     /// Epochs of the batches walked, and which offsets those have. Between two compaction may have left a gap, in which the
     /// later one begins.
     pub epochs: Vec<(LeaderEpoch, Range<Offset>)>,
     pub verified_bytes: u64,
-    pub rebuilt: Vec<(PathBuf, String)>,
+    pub rebuilt_indexes: Vec<(PathBuf, String)>,
     /// Why the segment ends before its file does.
     pub problem: Option<String>,
 }
 
 /// The believable beginning of both indexes.
 #[derive(Default)]
-struct Believed {
-    offsets: usize,
-    times: usize,
-    last_offset: Option<OffsetEntry>,
-    last_time: Option<TimeEntry>,
+struct TrustedIndexes {
+    offset_count: usize,
+    time_count: usize,
+    last_offset_entry: Option<OffsetEntry>,
+    last_time_entry: Option<TimeEntry>,
     /// Entries or bytes come after those in either file, or one is missing: write them anew from there.
-    has_more: bool,
+    needs_truncation: bool,
 }
 
-impl Believed {
-    fn nothing() -> Self {
-        Self { has_more: true, ..Self::default() }
+impl TrustedIndexes {
+    fn none() -> Self {
+        Self { needs_truncation: true, ..Self::default() }
     }
 }
 
 /// Opens the segment `(base, len)`. What is below `safe` was flushed. Blocks.
 pub(super) fn open(
-    opening: &Opening<'_>,
-    folder: &Folder,
+    params: &LoadParams<'_>,
+    listing: &DirListing,
     (base, len): (Offset, u64),
     next_base: Option<Offset>,
-    safe: Offset,
-) -> Result<Found, OpenError> {
-    let path = name::file(&opening.dir, base, name::LOG);
-    let failed = |source: io::Error| OpenError::Io { path: path.clone(), source };
-    let file = opening.disk.open(&path, OpenMode::Read).map_err(failed)?;
-    let mut reason = None;
-    if !opening.was_clean && !opening.is_same_boot && next_base.is_none_or(|next| next > safe) {
+    flushed_offset: Offset,
+) -> Result<OpenedSegment, OpenError> {
+    let path = name::file(&params.dir, base, name::LOG);
+    let io_error = |source: io::Error| OpenError::Io { path: path.clone(), source };
+    let file = params.disk.open(&path, OpenMode::Read).map_err(io_error)?;
+    let mut rebuild_reason = None;
+    if !params.was_clean
+        && !params.is_same_boot
+        && next_base.is_none_or(|next| next > flushed_offset)
+    {
         // After a failed sync memory may show what never was on the disk, and a sync of it succeeds.
-        file.forget_cached(0, len);
+        file.drop_cached(0, len);
     }
     // The indexes of a segment are synced by the first flush after it was sealed: one that went beyond its
     // end. One that reached just its end may have been the last before.
-    let is_synced = opening.was_clean || next_base.is_some_and(|next_base| next_base < safe);
-    let may_believe = len > 0 && base < safe && (is_synced || opening.is_same_boot);
-    let mut believed = if !may_believe {
+    let is_synced =
+        params.was_clean || next_base.is_some_and(|next_base| next_base < flushed_offset);
+    let may_trust = len > 0 && base < flushed_offset && (is_synced || params.is_same_boot);
+    let mut trusted = if !may_trust {
         // Nothing to believe, or everything is looked at anyway.
-        Believed::nothing()
+        TrustedIndexes::none()
     } else {
-        match believe(opening, folder, (base, len), safe, &*file).map_err(failed)? {
-            Ok(believed) => believed,
+        match check_indexes(params, listing, (base, len), flushed_offset, &*file)
+            .map_err(io_error)?
+        {
+            Ok(trusted) => trusted,
             Err(problem) => {
-                reason = Some(problem);
-                Believed::nothing()
+                rebuild_reason = Some(problem);
+                TrustedIndexes::none()
             }
         }
     };
-    let has_file = |kind| folder.indexes.contains(&(base, kind));
+    let has_file = |kind| listing.indexes.contains(&(base, kind));
     // Where there is no file there is nothing to cut off.
-    believed.has_more &= has_file(name::INDEX) || has_file(name::TIME_INDEX);
+    trusted.needs_truncation &= has_file(name::INDEX) || has_file(name::TIME_INDEX);
     let offsets = base..next_base.unwrap_or(Offset::MAX);
-    let mut found = walk(opening, &*file, (offsets, len), &believed, safe).map_err(failed)?;
+    let mut opened =
+        scan_tail(params, &*file, (offsets, len), &trusted, flushed_offset).map_err(io_error)?;
     // An index without entries has no file: nothing is missing.
-    let reason = reason.filter(|_| found.segment.offsets.len() > 0);
-    found.segment.indexes_synced = is_synced && reason.is_none();
+    let rebuild_reason = rebuild_reason.filter(|_| opened.segment.offset_index.len() > 0);
+    opened.segment.indexes_synced = is_synced && rebuild_reason.is_none();
     // A sealed segment's last time entry may be for batches that the walk has just seen: not again.
     if next_base.is_some() {
-        found.segment.index_time();
+        opened.segment.update_time_index();
     }
-    if let Some(problem) = reason {
-        found.rebuilt.push((name::file(&opening.dir, base, name::INDEX), problem));
+    if let Some(problem) = rebuild_reason {
+        opened.rebuilt_indexes.push((name::file(&params.dir, base, name::INDEX), problem));
     }
 
-    Ok(found)
+    Ok(opened)
 }
 
 /// How much of the index files can be believed: `Err` says why nothing can.
-fn believe(
-    opening: &Opening<'_>,
-    folder: &Folder,
+fn check_indexes(
+    params: &LoadParams<'_>,
+    listing: &DirListing,
     (base, len): (Offset, u64),
-    safe: Offset,
+    flushed_offset: Offset,
     log: &dyn File,
-) -> io::Result<Result<Believed, String>> {
+) -> io::Result<Result<TrustedIndexes, String>> {
     for kind in [name::INDEX, name::TIME_INDEX] {
-        if !folder.indexes.contains(&(base, kind)) {
+        if !listing.indexes.contains(&(base, kind)) {
             // Whether there should be one shows in the walk.
             return Ok(Err(format!("there is no .{kind}")));
         }
     }
-    let path = |kind| name::file(&opening.dir, base, kind);
-    let offset_file = opening.disk.open(&path(name::INDEX), OpenMode::Read)?;
-    let time_file = opening.disk.open(&path(name::TIME_INDEX), OpenMode::Read)?;
+    let path = |kind| name::file(&params.dir, base, kind);
+    let offset_file = params.disk.open(&path(name::INDEX), OpenMode::Read)?;
+    let time_file = params.disk.open(&path(name::TIME_INDEX), OpenMode::Read)?;
     let (offset_len, time_len) = (offset_file.len()?, time_file.len()?);
-    let whole = |len: u64, entry: usize| usize::try_from(len).unwrap_or(0) / entry;
+    let entry_count = |len: u64, entry: usize| usize::try_from(len).unwrap_or(0) / entry;
     // Kafka sets space aside in the active segment's index: zeros after the last entry are none. Nor are
     // entries believed for what was not flushed.
-    let offsets = first_not(whole(offset_len, OffsetEntry::LEN), |number| {
-        let entry: OffsetEntry = read_one(&*offset_file, number)?;
-        Ok(entry.position > 0 && base + i64::from(entry.offset) < safe)
+    let offset_count = partition_point(entry_count(offset_len, OffsetEntry::LEN), |entry_index| {
+        let entry: OffsetEntry = read_entry(&*offset_file, entry_index)?;
+        Ok(entry.position > 0 && base + i64::from(entry.offset) < flushed_offset)
     })?;
-    let Some(number) = offsets.checked_sub(1) else {
-        return Ok(Ok(Believed { has_more: offset_len + time_len > 0, ..Believed::default() }));
+    let Some(entry_index) = offset_count.checked_sub(1) else {
+        return Ok(Ok(TrustedIndexes {
+            needs_truncation: offset_len + time_len > 0,
+            ..TrustedIndexes::default()
+        }));
     };
-    let last: OffsetEntry = read_one(&*offset_file, number)?;
+    let last: OffsetEntry = read_entry(&*offset_file, entry_index)?;
     if let Err(problem) = check_entry(log, base, len, last)? {
         return Ok(Err(problem));
     }
-    let times = first_not(whole(time_len, TimeEntry::LEN), |number| {
-        let entry: TimeEntry = read_one(&*time_file, number)?;
+    let time_count = partition_point(entry_count(time_len, TimeEntry::LEN), |entry_index| {
+        let entry: TimeEntry = read_entry(&*time_file, entry_index)?;
         let is_zero = entry.timestamp == 0 && entry.offset == 0;
         Ok(!is_zero && entry.offset <= last.offset)
     })?;
-    let last_time = times.checked_sub(1).map(|number| read_one(&*time_file, number)).transpose()?;
-    let (index, entries) = (path(name::INDEX), Entries::on_disk(offsets, false).view(false));
-    let lookup =
-        Lookup { disk: opening.disk, index: &index, entries: &entries, log, base, size: len };
+    let last_time_entry = time_count
+        .checked_sub(1)
+        .map(|entry_index| read_entry(&*time_file, entry_index))
+        .transpose()?;
+    let (index, entries) = (path(name::INDEX), Index::on_disk(offset_count, false).view(false));
+    let lookup = IndexLookup {
+        disk: params.disk,
+        index_path: &index,
+        entries: &entries,
+        log,
+        base,
+        size: len,
+    };
     // Retention deletes by this timestamp.
-    if !lookup.is_newest(last_time, last)? {
+    if !lookup.is_valid_last_time_entry(last_time_entry, last)? {
         return Ok(Err("the time index does not match the log".to_owned()));
     }
-    let used = (offsets * OffsetEntry::LEN + times * TimeEntry::LEN) as u64;
-    let has_more = offset_len + time_len > used;
-    Ok(Ok(Believed { offsets, times, last_offset: Some(last), last_time, has_more }))
+    let trusted_bytes = (offset_count * OffsetEntry::LEN + time_count * TimeEntry::LEN) as u64;
+    let needs_truncation = offset_len + time_len > trusted_bytes;
+    Ok(Ok(TrustedIndexes {
+        offset_count,
+        time_count,
+        last_offset_entry: Some(last),
+        last_time_entry,
+        needs_truncation,
+    }))
 }
 
 /// The first number below `count` for which `holds` does not; it holds for all before it.
-fn first_not(count: usize, holds: impl Fn(usize) -> io::Result<bool>) -> io::Result<usize> {
+fn partition_point(
+    count: usize,
+    predicate: impl Fn(usize) -> io::Result<bool>,
+) -> io::Result<usize> {
     let (mut low, mut high) = (0, count);
     while low < high {
         let middle = low + (high - low) / 2;
-        if holds(middle)? {
+        if predicate(middle)? {
             low = middle + 1;
         } else {
             high = middle;
@@ -165,71 +193,71 @@ fn first_not(count: usize, holds: impl Fn(usize) -> io::Result<bool>) -> io::Res
 }
 
 /// Walks from the last believed entry to the end, rebuilding the indexes on the way.
-fn walk(
-    opening: &Opening<'_>,
+fn scan_tail(
+    params: &LoadParams<'_>,
     file: &dyn File,
     (offsets, len): (Range<Offset>, u64),
-    believed: &Believed,
-    safe: Offset,
-) -> io::Result<Found> {
+    trusted: &TrustedIndexes,
+    flushed_offset: Offset,
+) -> io::Result<OpenedSegment> {
     let base = offsets.start;
-    let mut segment = Segment::new(base, opening.now_ms);
-    segment.offsets = Entries::on_disk(believed.offsets, believed.has_more);
-    segment.times = Entries::on_disk(believed.times, believed.has_more);
-    if let Some(last) = believed.last_offset {
-        segment.resume_at(last, believed.last_time);
+    let mut segment = Segment::new(base, params.now_ms);
+    segment.offset_index = Index::on_disk(trusted.offset_count, trusted.needs_truncation);
+    segment.time_index = Index::on_disk(trusted.time_count, trusted.needs_truncation);
+    if let Some(last) = trusted.last_offset_entry {
+        segment.resume_at(last, trusted.last_time_entry);
         segment.first_timestamp = first_timestamp(file)?;
     }
-    let mut found = Found {
+    let mut opened = OpenedSegment {
         segment,
         epochs: Vec::new(),
         verified_bytes: 0,
-        rebuilt: Vec::new(),
+        rebuilt_indexes: Vec::new(),
         problem: None,
     };
-    let segment = &mut found.segment;
-    let mut scan = Scan::new(file, segment.size, len, offsets, Depth::Headers)
-        .dense(opening.cleaned.is_none())
-        .verify_behind(safe);
-    let interval = opening.config.index_interval_bytes;
+    let segment = &mut opened.segment;
+    let mut scan = Scan::new(file, segment.size, len, offsets, ScanDepth::Headers)
+        .dense(params.cleaned_offset.is_none())
+        .verifying_above(flushed_offset);
+    let interval = params.config.index_interval_bytes;
     loop {
         match scan.step()? {
-            Ok(seen) => {
-                let relative = seen.header.last_offset() - base;
+            Ok(scanned) => {
+                let relative = scanned.header.last_offset() - base;
                 if relative > i64::from(i32::MAX) || scan.position() > i32::MAX as u64 {
-                    found.problem = Some(format!("offset {relative} of the segment is too large"));
+                    opened.problem = Some(format!("offset {relative} of the segment is too large"));
                     break;
                 }
                 // A batch around the recovery point is that within which the log starts: it came later.
-                if scan.next_offset() > safe {
-                    found.verified_bytes += seen.header.size as u64;
+                if scan.next_offset() > flushed_offset {
+                    opened.verified_bytes += scanned.header.size as u64;
                 } else {
                     segment.flushed_size = scan.position();
                 }
-                segment.take(&seen.header, interval);
-                let epoch = LeaderEpoch(seen.header.leader_epoch);
-                let (from, to) = (seen.header.base_offset, seen.header.next_offset());
-                match found.epochs.last_mut() {
-                    Some((last, run)) if *last == epoch => run.end = to,
-                    _ if epoch.0 >= 0 => found.epochs.push((epoch, from..to)),
+                segment.record_batch(&scanned.header, interval);
+                let epoch = LeaderEpoch(scanned.header.leader_epoch);
+                let (from, to) = (scanned.header.base_offset, scanned.header.next_offset());
+                match opened.epochs.last_mut() {
+                    Some((last, range)) if *last == epoch => range.end = to,
+                    _ if epoch.0 >= 0 => opened.epochs.push((epoch, from..to)),
                     _ => {}
                 }
             }
-            Err(Ending::End) => break,
-            Err(Ending::Bad(problem)) => {
-                found.problem = Some(problem);
+            Err(ScanEnd::Eof) => break,
+            Err(ScanEnd::Invalid(problem)) => {
+                opened.problem = Some(problem);
                 break;
             }
         }
     }
     let modified_ms = file.modified_ms()?;
-    if segment.largest.0 < 0 {
-        segment.touched_ms = modified_ms;
+    if segment.max_timestamp_and_offset.0 < 0 {
+        segment.last_modified_ms = modified_ms;
     }
     // It was there before this process: by its age it is sealed, and missed in the bucket. A clock may have been ahead.
-    let begun_ms = segment.first_timestamp.unwrap_or(modified_ms).min(modified_ms);
-    segment.created_ms = begun_ms.min(opening.now_ms);
-    Ok(found)
+    let first_write_ms = segment.first_timestamp.unwrap_or(modified_ms).min(modified_ms);
+    segment.created_ms = first_write_ms.min(params.now_ms);
+    Ok(opened)
 }
 
 fn first_timestamp(file: &dyn File) -> io::Result<Option<i64>> {

@@ -11,7 +11,7 @@ use engine::Offset;
 use wire::record::Header;
 use world::File;
 
-use super::fetch::Place;
+use super::fetch::BatchPosition;
 use crate::ReadRequest;
 
 /// Batches are merged into spans of at least this size, which take 40 bytes each.
@@ -83,9 +83,9 @@ fn find_evicted(file: &dyn File, run: &[Range<u64>], evicted: &mut Vec<u64>) {
     if run.len() == 1 {
         evicted.push(first.start);
     } else {
-        let (left, right) = run.split_at(run.len() / 2);
-        find_evicted(file, left, evicted);
-        find_evicted(file, right, evicted);
+        let (first_half, second_half) = run.split_at(run.len() / 2);
+        find_evicted(file, first_half, evicted);
+        find_evicted(file, second_half, evicted);
     }
 }
 
@@ -153,7 +153,7 @@ impl ReadCache {
     }
 
     /// Whether the first batch is known to exceed the request, as is usual once other partitions have filled a response.
-    pub(crate) fn nothing_fits(&self, request: &ReadRequest) -> bool {
+    pub(crate) fn first_batch_exceeds(&self, request: &ReadRequest) -> bool {
         let spans = &self.state().spans;
         !request.at_least_one
             && spans
@@ -170,14 +170,18 @@ impl ReadCache {
     }
 
     /// A position at or shortly before the batch of `offset`.
-    pub(crate) fn place(&self, offset: Offset) -> Option<Place> {
+    pub(crate) fn position_hint(&self, offset: Offset) -> Option<BatchPosition> {
         let state = self.state();
         let span = state.split(offset).0?;
         let (position, first) = match offset == span.offsets.end {
             true => (span.bytes.end, offset),
             false => (span.bytes.start, span.offsets.start),
         };
-        (offset <= span.offsets.end).then_some(Place { position, first: Some(first), last: None })
+        (offset <= span.offsets.end).then_some(BatchPosition {
+            position,
+            first_offset: Some(first),
+            last_offset: None,
+        })
     }
 
     pub(crate) fn file(&self) -> Option<Arc<dyn File>> {
@@ -185,7 +189,7 @@ impl ReadCache {
     }
 
     /// Keeps the segment's file open, unless the budget is used up.
-    pub(crate) fn keep(
+    pub(crate) fn cache_file(
         &self,
         file: &Arc<dyn File>,
         budget: &Arc<FileBudget>,
@@ -194,7 +198,9 @@ impl ReadCache {
         if state.file.is_none() {
             budget
                 .0
-                .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1))
+                .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |remaining| {
+                    remaining.checked_sub(1)
+                })
                 .ok()?;
             state.file =
                 Some(Arc::new(CachedFile { file: Arc::clone(file), budget: Arc::clone(budget) }));
@@ -215,7 +221,7 @@ impl ReadCache {
         let has_missed = self.state().has_missed;
         if has_missed || !file.is_resident(bytes.start, bytes.end - bytes.start) {
             self.state().has_missed = true;
-            self.forget_evicted(file, bytes);
+            self.invalidate_evicted(file, bytes);
         }
     }
 
@@ -227,16 +233,16 @@ impl ReadCache {
             let start = before.map_or(0, |it| it.bytes.start);
             start..after.first().map_or(start, |it| it.bytes.start)
         };
-        self.forget_evicted(file, &bytes);
+        self.invalidate_evicted(file, &bytes);
     }
 
     /// Drops the spans with evicted pages that a read of `bytes`, or its readahead, could load.
-    pub(crate) fn forget_evicted(&self, file: &dyn File, bytes: &Range<u64>) {
+    pub(crate) fn invalidate_evicted(&self, file: &dyn File, bytes: &Range<u64>) {
         let reach = bytes.start.saturating_sub(FOLIO_BYTES_MAX)..bytes.end + READAHEAD_BYTES_MAX;
         // Appends need the lock, so it is not held during system calls.
         let spans: Vec<Range<u64>> = self.state().overlapping(&reach).cloned().collect();
         let mut evicted = Vec::new();
-        for run in spans.chunk_by(|one, next| one.end == next.start) {
+        for run in spans.chunk_by(|previous, next| previous.end == next.start) {
             find_evicted(file, run, &mut evicted);
         }
         if !evicted.is_empty() {
@@ -245,7 +251,7 @@ impl ReadCache {
     }
 
     /// Drops the spans that overlap `bytes`, because they may be loaded from the disk again.
-    pub(crate) fn forget(&self, bytes: &Range<u64>) {
+    pub(crate) fn invalidate(&self, bytes: &Range<u64>) {
         self.state().spans.retain(|it| it.bytes.end <= bytes.start || it.bytes.start >= bytes.end);
     }
 

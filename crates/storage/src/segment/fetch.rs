@@ -15,40 +15,40 @@ use bytes::Bytes;
 use engine::log::Epochs;
 use engine::{LeaderEpoch, Offset};
 use wire::record::{Batch, HEADER_LEN, Header};
-use world::buffers::Buffers;
+use world::buffers::BufferPool;
 
 use super::cache::ReadCache;
 use crate::error::ReadError;
 use crate::partition_log::ReadRequest;
 use crate::segment::index::OffsetEntry;
-use crate::tier::ReadBucket;
+use crate::tier::ReadRemote;
 
 /// Bytes of a file that are read at once, at most.
 pub(crate) const BUFFER_BYTES: usize = 1 << 20;
 
 /// Read beyond what was asked for, since the index names a place somewhat before the wanted batch.
-const SLACK: usize = 8 << 10;
+const READ_AHEAD_BYTES: usize = 8 << 10;
 
 /// A smaller part of what lies in memory is copied: whoever reads slowly must not hold much for it.
-const SHARED_FROM: usize = 512 << 10;
+const SHARE_MIN_BYTES: usize = 512 << 10;
 
 /// Reads up to `buffer.len()` bytes at a position.
 pub(crate) type ReadAt<'a> = dyn Fn(&mut [u8], u64) -> io::Result<usize> + 'a;
 
 /// Where the bytes of a segment are.
 #[derive(Clone, Copy)]
-pub(crate) enum Origin<'a> {
+pub(crate) enum Backend<'a> {
     File(&'a ReadAt<'a>),
     /// An object, with its index.
-    Bucket(&'a ReadBucket<'a>, &'a [OffsetEntry]),
+    Remote(&'a ReadRemote<'a>, &'a [OffsetEntry]),
 }
 
 /// A segment's file, and how to read it.
-pub(crate) struct Source<'a> {
-    pub(crate) origin: Origin<'a>,
+pub(crate) struct SegmentReader<'a> {
+    pub(crate) backend: Backend<'a>,
     pub(crate) path: &'a Path,
     /// How many bytes of the file are batches.
-    pub(crate) end: u64,
+    pub(crate) size: u64,
     /// The offset with which the file begins.
     pub(crate) base: Offset,
     /// The offset behind its last batch.
@@ -57,60 +57,60 @@ pub(crate) struct Source<'a> {
     pub(crate) is_dense: bool,
     /// Which leader wrote what.
     pub(crate) epochs: &'a Epochs,
-    pub(crate) buffers: &'a Arc<Buffers>,
+    pub(crate) buffers: &'a Arc<BufferPool>,
     /// Learns which batches were verified.
     pub(crate) cache: Option<&'a ReadCache>,
 }
 
 /// Where a batch begins in a file.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Place {
+pub(crate) struct BatchPosition {
     pub(crate) position: u64,
     /// Its first offset, if that is known. In a compacted log, this is a lower bound.
-    pub(crate) first: Option<Offset>,
+    pub(crate) first_offset: Option<Offset>,
     /// Its last offset, if that is known.
-    pub(crate) last: Option<Offset>,
+    pub(crate) last_offset: Option<Offset>,
 }
 
-impl Place {
+impl BatchPosition {
     /// The file's first batch.
-    pub(crate) const START: Self = Self { position: 0, first: None, last: None };
+    pub(crate) const START: Self = Self { position: 0, first_offset: None, last_offset: None };
 
     /// As an index of the segment that begins with `base` says.
-    pub(crate) fn of(entry: Option<OffsetEntry>, base: Offset) -> Self {
+    pub(crate) fn from_index_entry(entry: Option<OffsetEntry>, base: Offset) -> Self {
         entry.map_or(Self::START, |entry| Self {
             position: u64::from(entry.position),
-            first: None,
-            last: Some(base + Offset::from(entry.offset)),
+            first_offset: None,
+            last_offset: Some(base + Offset::from(entry.offset)),
         })
     }
 }
 
 /// What is known of the next batch before it is read.
-struct Expected {
+struct ExpectedOffsets {
     /// Its first offset is this or a later one.
-    from: Offset,
+    min_offset: Offset,
     /// Whether it is this one, if nothing was removed.
     is_exact: bool,
-    last: Option<Offset>,
+    last_offset: Option<Offset>,
 }
 
-impl Expected {
-    fn behind(header: &Header) -> Self {
-        Self { from: header.next_offset(), is_exact: true, last: None }
+impl ExpectedOffsets {
+    fn after(header: &Header) -> Self {
+        Self { min_offset: header.next_offset(), is_exact: true, last_offset: None }
     }
 }
 
 /// A part of the file, in memory.
-struct Piece {
+struct Chunk {
     bytes: Bytes,
     /// Where in the file it begins.
-    from: u64,
+    position: u64,
     /// Whether its memory is somebody else's.
-    is_lent: bool,
+    is_borrowed: bool,
 }
 
-impl Piece {
+impl Chunk {
     /// The bytes from `position` on, if at least `len` of them are here.
     fn get(&self, position: u64, len: usize) -> Option<&[u8]> {
         let bytes = &self.bytes[self.index(position)..];
@@ -119,123 +119,123 @@ impl Piece {
 
     fn index(&self, position: u64) -> usize {
         let len = self.bytes.len();
-        usize::try_from(position - self.from).map_or(len, |index| index.min(len))
+        usize::try_from(position - self.position).map_or(len, |index| index.min(len))
     }
 
-    fn share(self, (from, to): (u64, u64)) -> Bytes {
-        let wanted = self.bytes.slice(self.index(from)..self.index(to));
-        let is_small = self.is_lent && wanted.len() < SHARED_FROM;
-        if is_small { Bytes::copy_from_slice(&wanted) } else { wanted }
+    fn into_bytes(self, (from, to): (u64, u64)) -> Bytes {
+        let selected = self.bytes.slice(self.index(from)..self.index(to));
+        let is_small = self.is_borrowed && selected.len() < SHARE_MIN_BYTES;
+        if is_small { Bytes::copy_from_slice(&selected) } else { selected }
     }
 }
 
-impl Source<'_> {
+impl SegmentReader<'_> {
     /// The whole batches that the request wants, from `place` on, in pieces that follow each other in
     /// the file; `None` when it has none of them, and the next file may. The first wanted lies at `place`, or behind it.
     /// Where a batch is damaged, those before it are given; the next read begins at it, and fails.
     pub(crate) fn fetch(
         &self,
-        place: Place,
+        start: BatchPosition,
         request: &ReadRequest,
     ) -> Result<Option<Vec<Bytes>>, ReadError> {
-        let Place { position, first, last } = place;
-        let mut pieces = Vec::new();
-        let mut taken = 0;
-        let mut at = position;
-        let mut expected = Expected {
-            from: first.unwrap_or(self.base),
-            last,
-            is_exact: position == 0 || first.is_some(),
+        let BatchPosition { position, first_offset, last_offset } = start;
+        let mut chunks = Vec::new();
+        let mut selected_bytes = 0;
+        let mut cursor = position;
+        let mut expected = ExpectedOffsets {
+            min_offset: first_offset.unwrap_or(self.base),
+            last_offset,
+            is_exact: position == 0 || first_offset.is_some(),
         };
-        let wish = request.max_bytes.saturating_add(SLACK);
-        let mut piece = self.load(at, HEADER_LEN, wish.min(BUFFER_BYTES))?;
+        let preferred_bytes = request.max_bytes.saturating_add(READ_AHEAD_BYTES);
+        let mut chunk = self.load(cursor, HEADER_LEN, preferred_bytes.min(BUFFER_BYTES))?;
         // Where a batch was passed over that seemed to lie before what is wanted.
-        let mut passed = position;
+        let mut last_skipped = position;
         // What is wanted of the piece.
-        let mut wanted = at..at;
-        while at < self.end {
-            let left = request.max_bytes.saturating_sub(taken);
-            if taken > 0 && left < HEADER_LEN {
+        let mut selected = cursor..cursor;
+        while cursor < self.size {
+            let remaining = request.max_bytes.saturating_sub(selected_bytes);
+            if selected_bytes > 0 && remaining < HEADER_LEN {
                 break;
             }
-            if piece.get(at, HEADER_LEN).is_none() {
-                let more = self.more(at, HEADER_LEN, left, taken > 0);
-                let Some(next) = more.transpose()? else { break };
-                keep(&mut pieces, std::mem::replace(&mut piece, next), &wanted);
-                wanted = at..at;
+            if chunk.get(cursor, HEADER_LEN).is_none() {
+                let loaded = self.load_more(cursor, HEADER_LEN, remaining, selected_bytes > 0);
+                let Some(next) = loaded.transpose()? else { break };
+                push_selected(&mut chunks, std::mem::replace(&mut chunk, next), &selected);
+                selected = cursor..cursor;
             }
-            let bytes = piece.get(at, HEADER_LEN).expect("it was loaded above");
-            let header = match self.header(at, bytes, &expected) {
-                Err(_) if taken > 0 => break,
+            let bytes = chunk.get(cursor, HEADER_LEN).expect("it was loaded above");
+            let header = match self.parse_header(cursor, bytes, &expected) {
+                Err(_) if selected_bytes > 0 => break,
                 header => header?,
             };
-            let next = at + header.size as u64;
-            if let Some(behind) = piece.get(next, HEADER_LEN).filter(|_| next < self.end) {
-                match self.check_order(at, &header, behind) {
-                    Err(_) if taken > 0 => break,
-                    checked => checked?,
+            let next = cursor + header.size as u64;
+            if let Some(next_bytes) = chunk.get(next, HEADER_LEN).filter(|_| next < self.size) {
+                match self.check_order(cursor, &header, next_bytes) {
+                    Err(_) if selected_bytes > 0 => break,
+                    result => result?,
                 }
             }
-            let is_before = taken == 0 && header.last_offset() < request.from;
+            let is_before = selected_bytes == 0 && header.last_offset() < request.from;
             if is_before && self.is_dense {
                 // If it only seems to lie before, the next one does not continue it.
-                expected = Expected::behind(&header);
-                passed = at;
-                at = next;
-                wanted = at..at;
+                expected = ExpectedOffsets::after(&header);
+                last_skipped = cursor;
+                cursor = next;
+                selected = cursor..cursor;
                 continue;
             }
-            let is_first = taken == 0 && request.at_least_one;
-            let too_much = header.size > left && !is_first;
-            if !is_before && (header.base_offset >= request.limit || too_much) {
+            let is_first = selected_bytes == 0 && request.at_least_one;
+            let exceeds_limit = header.size > remaining && !is_first;
+            if !is_before && (header.base_offset >= request.limit || exceeds_limit) {
                 break;
             }
-            if piece.get(at, header.size).is_none() {
-                let more = self.more(at, header.size, left, taken > 0);
-                let Some(next) = more.transpose()? else { break };
-                keep(&mut pieces, std::mem::replace(&mut piece, next), &wanted);
-                wanted = at..at;
+            if chunk.get(cursor, header.size).is_none() {
+                let loaded = self.load_more(cursor, header.size, remaining, selected_bytes > 0);
+                let Some(next) = loaded.transpose()? else { break };
+                push_selected(&mut chunks, std::mem::replace(&mut chunk, next), &selected);
+                selected = cursor..cursor;
             }
-            let bytes = piece.get(at, header.size).expect("it was loaded above");
+            let bytes = chunk.get(cursor, header.size).expect("it was loaded above");
             let verified = Batch::parse(bytes).and_then(|batch| batch.verify());
-            match verified.map_err(|error| self.corrupt(at, error)) {
-                Err(_) if taken > 0 => break,
+            match verified.map_err(|error| self.corrupt(cursor, error)) {
+                Err(_) if selected_bytes > 0 => break,
                 verified => verified?,
             }
             if let Some(cache) = self.cache {
-                cache.add(at, &header);
+                cache.add(cursor, &header);
             }
-            expected = Expected::behind(&header);
-            at = next;
+            expected = ExpectedOffsets::after(&header);
+            cursor = next;
             if is_before {
-                wanted = at..at;
+                selected = cursor..cursor;
             } else {
-                taken += header.size;
-                wanted.end = at;
+                selected_bytes += header.size;
+                selected.end = cursor;
             }
         }
-        if at >= self.end && taken == 0 {
-            let is_whole = !self.is_dense || request.from >= self.end_offset;
+        if cursor >= self.size && selected_bytes == 0 {
+            let is_complete = !self.is_dense || request.from >= self.end_offset;
             let problem = "the last batch ends before the segment does";
-            return is_whole.then_some(None).ok_or_else(|| self.corrupt(passed, problem));
+            return is_complete.then_some(None).ok_or_else(|| self.corrupt(last_skipped, problem));
         }
-        keep(&mut pieces, piece, &wanted);
-        Ok(Some(pieces))
+        push_selected(&mut chunks, chunk, &selected);
+        Ok(Some(chunks))
     }
 
     /// Loads on from `at`: `needed` bytes, or as many as are `left` if that is more. `None` when that
     /// would take the disk and there is something to give already.
-    fn more(
+    fn load_more(
         &self,
-        at: u64,
+        position: u64,
         needed: usize,
-        left: usize,
-        has_some: bool,
-    ) -> Option<Result<Piece, ReadError>> {
-        match self.load(at, needed, left.min(BUFFER_BYTES)) {
-            Err(ReadError::WouldBlock) if has_some => None,
-            Ok(piece) if piece.bytes.len() < needed => {
-                Some(Err(self.corrupt(at, "truncated batch")))
+        remaining: usize,
+        has_batches: bool,
+    ) -> Option<Result<Chunk, ReadError>> {
+        match self.load(position, needed, remaining.min(BUFFER_BYTES)) {
+            Err(ReadError::WouldBlock) if has_batches => None,
+            Ok(chunk) if chunk.bytes.len() < needed => {
+                Some(Err(self.corrupt(position, "truncated batch")))
             }
             loaded => Some(loaded),
         }
@@ -243,77 +243,94 @@ impl Source<'_> {
 
     /// Reads from `at` on: the bytes that are needed, if the segment does not end before, and more up to those `wished`
     /// for, or as many as are in memory.
-    fn load(&self, at: u64, needed: usize, wished: usize) -> Result<Piece, ReadError> {
-        let left = usize::try_from(self.end.saturating_sub(at)).unwrap_or(usize::MAX);
-        let needed = needed.min(left);
-        let bytes = match self.origin {
-            Origin::File(read_at) => self.gather(at, needed.max(wished.min(left)), read_at),
-            Origin::Bucket(read, _) => {
-                let here = if needed > 0 { read(at, needed) } else { Ok(Bytes::new()) };
-                let here = here.map_err(|error| self.failed(error))?;
-                if here.len() >= needed {
-                    return Ok(Piece { bytes: here, from: at, is_lent: true });
+    fn load(&self, position: u64, needed: usize, preferred: usize) -> Result<Chunk, ReadError> {
+        let remaining = usize::try_from(self.size.saturating_sub(position)).unwrap_or(usize::MAX);
+        let needed = needed.min(remaining);
+        let bytes = match self.backend {
+            Backend::File(read_at) => {
+                self.read_into_buffer(position, needed.max(preferred.min(remaining)), read_at)
+            }
+            Backend::Remote(read, _) => {
+                let available = if needed > 0 { read(position, needed) } else { Ok(Bytes::new()) };
+                let available = available.map_err(|error| self.read_error(error))?;
+                if available.len() >= needed {
+                    return Ok(Chunk { bytes: available, position, is_borrowed: true });
                 }
-                self.gather(at, needed, |into, at| {
-                    let here = read(at, into.len())?;
-                    let len = here.len().min(into.len());
-                    into[..len].copy_from_slice(&here[..len]);
+                self.read_into_buffer(position, needed, |target, position| {
+                    let available = read(position, target.len())?;
+                    let len = available.len().min(target.len());
+                    target[..len].copy_from_slice(&available[..len]);
                     Ok(len)
                 })
             }
         };
-        Ok(Piece { bytes: bytes?, from: at, is_lent: false })
+        Ok(Chunk { bytes: bytes?, position, is_borrowed: false })
     }
 
     /// Reads `len` bytes from `at` on into one buffer.
-    fn gather(
+    fn read_into_buffer(
         &self,
-        at: u64,
+        position: u64,
         len: usize,
         read_at: impl Fn(&mut [u8], u64) -> io::Result<usize>,
     ) -> Result<Bytes, ReadError> {
-        let mut buffer = self.buffers.take(len);
-        let mut have = 0;
-        while have < len {
-            let into = &mut buffer.as_mut()[have..len];
-            match read_at(into, at + have as u64).map_err(|error| self.failed(error))? {
-                0 => return Err(ReadError::Gone(self.path.to_owned())),
-                read => have += read,
+        let mut buffer = self.buffers.acquire(len);
+        let mut filled = 0;
+        while filled < len {
+            let target = &mut buffer.as_mut()[filled..len];
+            match read_at(target, position + filled as u64)
+                .map_err(|error| self.read_error(error))?
+            {
+                0 => return Err(ReadError::SegmentChanged(self.path.to_owned())),
+                read => filled += read,
             }
         }
-        Ok(buffer.share().slice(..len))
+        Ok(buffer.into_bytes().slice(..len))
     }
 
-    fn header(&self, at: u64, bytes: &[u8], expected: &Expected) -> Result<Header, ReadError> {
-        let header = Header::parse(bytes).map_err(|error| self.corrupt(at, error))?;
+    fn parse_header(
+        &self,
+        position: u64,
+        bytes: &[u8],
+        expected: &ExpectedOffsets,
+    ) -> Result<Header, ReadError> {
+        let header = Header::parse(bytes).map_err(|error| self.corrupt(position, error))?;
         let (found, size) = (header.base_offset, header.size);
-        let is_last = expected.last.is_none_or(|last| header.last_offset() == last);
-        let is_next = !(self.is_dense && expected.is_exact) || found == expected.from;
-        let is_within = found >= expected.from && header.next_offset() <= self.end_offset;
-        if !(is_last && is_next && is_within) || at + size as u64 > self.end_of_batch(at) {
-            let from = expected.from;
+        let last_matches =
+            expected.last_offset.is_none_or(|last_offset| header.last_offset() == last_offset);
+        let base_matches = !(self.is_dense && expected.is_exact) || found == expected.min_offset;
+        let is_in_range = found >= expected.min_offset && header.next_offset() <= self.end_offset;
+        if !(last_matches && base_matches && is_in_range)
+            || position + size as u64 > self.max_batch_end(position)
+        {
+            let from = expected.min_offset;
             let problem = format!("offset {found} (expected {from} or later), {size} bytes");
-            return Err(self.corrupt(at, problem));
+            return Err(self.corrupt(position, problem));
         }
         let epoch = self.epochs.epoch_of(found);
         if let Some(LeaderEpoch(epoch)) = epoch.filter(|epoch| epoch.0 != header.leader_epoch) {
             let problem = format!("leader epoch {} (expected {epoch})", header.leader_epoch);
-            return Err(self.corrupt(at, problem));
+            return Err(self.corrupt(position, problem));
         }
         Ok(header)
     }
 
     /// Where the batch at `at` ends at the latest. A length is verified only when all of the batch is here: for one that
     /// has rotted, the rest of an object would be loaded, and room be made for it in memory.
-    fn end_of_batch(&self, at: u64) -> u64 {
-        let Origin::Bucket(_, index) = self.origin else { return self.end };
-        let next = index.get(index.partition_point(|entry| u64::from(entry.position) <= at));
-        next.map_or(self.end, |entry| self.end.min(entry.position.into()))
+    fn max_batch_end(&self, position: u64) -> u64 {
+        let Backend::Remote(_, index) = self.backend else { return self.size };
+        let next = index.get(index.partition_point(|entry| u64::from(entry.position) <= position));
+        next.map_or(self.size, |entry| self.size.min(entry.position.into()))
     }
 
     /// The batch behind this one has later offsets: else one of both is not what was written.
-    fn check_order(&self, at: u64, header: &Header, behind: &[u8]) -> Result<(), ReadError> {
-        let next = Header::parse(behind).map_or(Offset::MAX, |next| next.base_offset);
+    fn check_order(
+        &self,
+        position: u64,
+        header: &Header,
+        next_bytes: &[u8],
+    ) -> Result<(), ReadError> {
+        let next = Header::parse(next_bytes).map_or(Offset::MAX, |next| next.base_offset);
         if header.next_offset() <= next {
             return Ok(());
         }
@@ -321,27 +338,27 @@ impl Source<'_> {
             "batch at offset {} overlaps the next batch at offset {next}",
             header.base_offset
         );
-        Err(self.corrupt(at, problem))
+        Err(self.corrupt(position, problem))
     }
 
-    fn failed(&self, source: io::Error) -> ReadError {
+    fn read_error(&self, source: io::Error) -> ReadError {
         match source.kind() {
             io::ErrorKind::WouldBlock => ReadError::WouldBlock,
-            io::ErrorKind::NotFound => ReadError::Gone(self.path.to_owned()),
+            io::ErrorKind::NotFound => ReadError::SegmentChanged(self.path.to_owned()),
             _ => ReadError::Io { path: self.path.to_owned(), source },
         }
     }
 
     fn corrupt(&self, position: u64, problem: impl std::fmt::Display) -> ReadError {
         if let Some(cache) = self.cache {
-            cache.forget(&(0..u64::MAX));
+            cache.invalidate(&(0..u64::MAX));
         }
         ReadError::Corrupt { path: self.path.to_owned(), position, problem: problem.to_string() }
     }
 }
 
-fn keep(pieces: &mut Vec<Bytes>, piece: Piece, wanted: &std::ops::Range<u64>) {
-    if !wanted.is_empty() {
-        pieces.push(piece.share((wanted.start, wanted.end)));
+fn push_selected(chunks: &mut Vec<Bytes>, chunk: Chunk, selected: &std::ops::Range<u64>) {
+    if !selected.is_empty() {
+        chunks.push(chunk.into_bytes((selected.start, selected.end)));
     }
 }

@@ -17,13 +17,13 @@ use std::io;
 use std::path::Path;
 
 use engine::Offset;
-use engine::log::transactions::Ended;
+use engine::log::transactions::CompletedTransaction;
 use world::{Disk, File, OpenMode};
 
 use super::mirror;
 
 /// Entries of one index that stay in memory once they are on disk: 64 MiB of log at Kafka's interval.
-pub(crate) const HOT_ENTRIES_MAX: usize = 16_384;
+pub(crate) const CACHED_ENTRIES_MAX: usize = 16_384;
 
 /// An entry of fixed size.
 pub(crate) trait Entry: Copy {
@@ -31,13 +31,13 @@ pub(crate) trait Entry: Copy {
     const LEN: usize;
     /// Ascends strictly.
     fn key(&self) -> i64;
-    fn put(&self, out: &mut Vec<u8>);
+    fn encode(&self, out: &mut Vec<u8>);
     /// `bytes` has [`Entry::LEN`].
-    fn get(bytes: &[u8]) -> Self;
+    fn decode(bytes: &[u8]) -> Self;
     /// Whether it is as space that was set aside.
     fn is_zero(&self) -> bool {
         let mut bytes = Vec::with_capacity(Self::LEN);
-        self.put(&mut bytes);
+        self.encode(&mut bytes);
         bytes.iter().all(|byte| *byte == 0)
     }
 }
@@ -72,15 +72,15 @@ impl Entry for OffsetEntry {
         i64::from(self.offset)
     }
 
-    fn put(&self, out: &mut Vec<u8>) {
+    fn encode(&self, out: &mut Vec<u8>) {
         out.extend_from_slice(&self.offset.to_be_bytes());
         out.extend_from_slice(&self.position.to_be_bytes());
     }
 
-    fn get(bytes: &[u8]) -> Self {
+    fn decode(bytes: &[u8]) -> Self {
         Self {
-            offset: u32::from_be_bytes(at(bytes, 0)),
-            position: u32::from_be_bytes(at(bytes, 4)),
+            offset: u32::from_be_bytes(array_at(bytes, 0)),
+            position: u32::from_be_bytes(array_at(bytes, 4)),
         }
     }
 }
@@ -92,15 +92,15 @@ impl Entry for TimeEntry {
         self.timestamp
     }
 
-    fn put(&self, out: &mut Vec<u8>) {
+    fn encode(&self, out: &mut Vec<u8>) {
         out.extend_from_slice(&self.timestamp.to_be_bytes());
         out.extend_from_slice(&self.offset.to_be_bytes());
     }
 
-    fn get(bytes: &[u8]) -> Self {
+    fn decode(bytes: &[u8]) -> Self {
         Self {
-            timestamp: i64::from_be_bytes(at(bytes, 0)),
-            offset: u32::from_be_bytes(at(bytes, 8)),
+            timestamp: i64::from_be_bytes(array_at(bytes, 0)),
+            offset: u32::from_be_bytes(array_at(bytes, 8)),
         }
     }
 }
@@ -112,7 +112,7 @@ impl Entry for AbortedEntry {
         self.last_offset
     }
 
-    fn put(&self, out: &mut Vec<u8>) {
+    fn encode(&self, out: &mut Vec<u8>) {
         out.extend_from_slice(&0i16.to_be_bytes());
         out.extend_from_slice(&self.producer_id.to_be_bytes());
         out.extend_from_slice(&self.first_offset.to_be_bytes());
@@ -120,107 +120,110 @@ impl Entry for AbortedEntry {
         out.extend_from_slice(&self.last_stable_offset.to_be_bytes());
     }
 
-    fn get(bytes: &[u8]) -> Self {
+    fn decode(bytes: &[u8]) -> Self {
         Self {
-            producer_id: i64::from_be_bytes(at(bytes, 2)),
-            first_offset: i64::from_be_bytes(at(bytes, 10)),
-            last_offset: i64::from_be_bytes(at(bytes, 18)),
-            last_stable_offset: i64::from_be_bytes(at(bytes, 26)),
+            producer_id: i64::from_be_bytes(array_at(bytes, 2)),
+            first_offset: i64::from_be_bytes(array_at(bytes, 10)),
+            last_offset: i64::from_be_bytes(array_at(bytes, 18)),
+            last_stable_offset: i64::from_be_bytes(array_at(bytes, 26)),
         }
     }
 }
 
-impl From<Ended> for AbortedEntry {
-    fn from(ended: Ended) -> Self {
+impl From<CompletedTransaction> for AbortedEntry {
+    fn from(txn: CompletedTransaction) -> Self {
         Self {
-            producer_id: ended.producer_id,
-            first_offset: ended.first_offset,
-            last_offset: ended.last_offset,
-            last_stable_offset: ended.last_stable_offset,
+            producer_id: txn.producer_id,
+            first_offset: txn.first_offset,
+            last_offset: txn.last_offset,
+            last_stable_offset: txn.last_stable_offset,
         }
     }
 }
 
-fn at<const N: usize>(bytes: &[u8], from: usize) -> [u8; N] {
+fn array_at<const N: usize>(bytes: &[u8], from: usize) -> [u8; N] {
     *bytes[from..].first_chunk::<N>().expect("an entry has all its bytes")
 }
 
 /// The entries of one index: a prefix on disk, a suffix in memory, with an overlap.
 #[derive(Clone, Debug)]
-pub(crate) struct Entries<T> {
+pub(crate) struct Index<T> {
     /// Number of the first entry in memory.
-    first: usize,
-    memory: VecDeque<T>,
+    first_cached: usize,
+    cached: VecDeque<T>,
     /// Entries in the file.
     written: usize,
     /// The file may hold more than `written` entries: cut it before the next write.
-    needs_cut: bool,
+    needs_truncation: bool,
 }
 
-impl<T: Entry> Entries<T> {
+impl<T: Entry> Index<T> {
     /// An index without entries. A file that was left behind at its name goes.
-    pub(crate) fn fresh() -> Self {
+    pub(crate) fn replacing_file() -> Self {
         Self::on_disk(0, true)
     }
 
     /// An index without entries, and without a file.
-    pub(crate) fn absent() -> Self {
+    pub(crate) fn empty() -> Self {
         Self::on_disk(0, false)
     }
 
     /// An index whose file holds `written` good entries, and maybe more bytes after them.
-    pub(crate) fn on_disk(written: usize, needs_cut: bool) -> Self {
-        Self { first: written, memory: VecDeque::new(), written, needs_cut }
+    pub(crate) fn on_disk(written: usize, needs_truncation: bool) -> Self {
+        Self { first_cached: written, cached: VecDeque::new(), written, needs_truncation }
     }
 
     /// How many entries there are.
     pub(crate) fn len(&self) -> usize {
-        self.first + self.memory.len()
+        self.first_cached + self.cached.len()
     }
 
     pub(crate) fn push(&mut self, entry: T) {
-        self.memory.push_back(entry);
+        self.cached.push_back(entry);
     }
 
     /// Whether the file has all entries, and nothing else.
     pub(crate) fn is_written(&self) -> bool {
-        self.written >= self.len() && !self.needs_cut
+        self.written >= self.len() && !self.needs_truncation
     }
 
     /// Whether the file is a valid prefix that lacks fewer than `count` entries.
     pub(crate) fn can_defer(&self, count: usize) -> bool {
         let has_file = self.written > 0 || self.len() == 0;
-        has_file && !self.needs_cut && self.len() - self.written < count
+        has_file && !self.needs_truncation && self.len() - self.written < count
     }
 
     /// The entries that the file lacks, where they go, and whether it must be cut there first.
-    pub(crate) fn unwritten(&self) -> Option<Unwritten> {
+    pub(crate) fn pending_write(&self) -> Option<PendingWrite> {
         if self.is_written() {
             return None;
         }
-        assert!(self.written >= self.first, "an entry that is not written is in memory");
+        assert!(self.written >= self.first_cached, "an entry that is not written is in memory");
         let mut bytes = Vec::with_capacity((self.len() - self.written) * T::LEN);
-        for entry in self.memory.iter().skip(self.written - self.first) {
-            entry.put(&mut bytes);
+        for entry in self.cached.iter().skip(self.written - self.first_cached) {
+            entry.encode(&mut bytes);
         }
-        Some(Unwritten {
+        Some(PendingWrite {
             position: (self.written * T::LEN) as u64,
             bytes,
-            cut_first: self.needs_cut,
+            truncate_first: self.needs_truncation,
         })
     }
 
     /// The file holds `written` entries now; lets go of what need not be in memory.
-    pub(crate) fn mark_written(&mut self, written: usize, keep: usize) {
+    pub(crate) fn mark_written(&mut self, written: usize, max_cached: usize) {
         assert!(written <= self.len(), "only entries that there are can be written");
         self.written = self.written.max(written);
-        self.needs_cut = false;
-        let surplus =
-            self.memory.len().saturating_sub(keep).min(self.written - self.first.min(self.written));
-        self.memory.drain(..surplus);
-        self.first += surplus;
-        if self.memory.is_empty() {
-            self.memory.shrink_to_fit();
+        self.needs_truncation = false;
+        let surplus = self
+            .cached
+            .len()
+            .saturating_sub(max_cached)
+            .min(self.written - self.first_cached.min(self.written));
+        self.cached.drain(..surplus);
+        self.first_cached += surplus;
+        if self.cached.is_empty() {
+            self.cached.shrink_to_fit();
         }
     }
 
@@ -229,46 +232,46 @@ impl<T: Entry> Entries<T> {
         if len >= self.len() {
             return;
         }
-        self.needs_cut |= len < self.written;
-        self.memory.truncate(len.saturating_sub(self.first));
-        self.first = self.first.min(len);
+        self.needs_truncation |= len < self.written;
+        self.cached.truncate(len.saturating_sub(self.first_cached));
+        self.first_cached = self.first_cached.min(len);
         self.written = self.written.min(len);
     }
 
     /// The last entry with a key of at most `key`, if memory can tell: `None` means "ask the file", and
     /// `Some(None)` "there is none".
     pub(crate) fn floor_in_memory(&self, key: i64) -> Option<Option<T>> {
-        let after = self.memory.partition_point(|entry| entry.key() <= key);
+        let after = self.cached.partition_point(|entry| entry.key() <= key);
         match after.checked_sub(1) {
-            Some(index) => Some(Some(self.memory[index])),
-            None if self.first == 0 => Some(None),
+            Some(index) => Some(Some(self.cached[index])),
+            None if self.first_cached == 0 => Some(None),
             None => None,
         }
     }
 
     /// A copy for a job that only needs the entries with a key of at least `key`.
-    pub(crate) fn view_from(&self, key: i64) -> EntriesView<T> {
-        let skipped = self.memory.partition_point(|entry| entry.key() < key);
-        let in_file = if skipped > 0 { 0 } else { self.first.min(self.written) };
-        EntriesView { in_file, memory: self.memory.range(skipped..).copied().collect() }
+    pub(crate) fn view_from(&self, key: i64) -> IndexView<T> {
+        let skipped = self.cached.partition_point(|entry| entry.key() < key);
+        let file_entries = if skipped > 0 { 0 } else { self.first_cached.min(self.written) };
+        IndexView { file_entries, cached: self.cached.range(skipped..).copied().collect() }
     }
 
     /// A copy for a job.
-    pub(crate) fn view(&self, with_memory: bool) -> EntriesView<T> {
-        let memory = if with_memory { self.memory.iter().copied().collect() } else { Vec::new() };
-        EntriesView { in_file: self.first.min(self.written), memory }
+    pub(crate) fn view(&self, with_cached: bool) -> IndexView<T> {
+        let cached = if with_cached { self.cached.iter().copied().collect() } else { Vec::new() };
+        IndexView { file_entries: self.first_cached.min(self.written), cached }
     }
 }
 
 /// What a flush writes of one index.
 #[derive(Debug)]
-pub(crate) struct Unwritten {
+pub(crate) struct PendingWrite {
     pub position: u64,
     pub bytes: Vec<u8>,
-    pub cut_first: bool,
+    pub truncate_first: bool,
 }
 
-impl Unwritten {
+impl PendingWrite {
     /// Whether nothing stays of the file.
     pub(crate) fn is_empty(&self) -> bool {
         self.position == 0 && self.bytes.is_empty()
@@ -276,7 +279,7 @@ impl Unwritten {
 
     /// Blocks.
     pub(crate) fn write(&self, file: &dyn File) -> io::Result<()> {
-        if self.cut_first {
+        if self.truncate_first {
             file.set_len(self.position)?;
         }
         file.write_all_at(&[io::IoSlice::new(&self.bytes)], self.position)
@@ -285,29 +288,29 @@ impl Unwritten {
 
 /// An index as a job sees it: so many entries of the file, then those in memory.
 #[derive(Clone, Debug)]
-pub(crate) struct EntriesView<T> {
-    in_file: usize,
-    memory: Vec<T>,
+pub(crate) struct IndexView<T> {
+    file_entries: usize,
+    cached: Vec<T>,
 }
 
-impl<T: Entry> EntriesView<T> {
+impl<T: Entry> IndexView<T> {
     /// The last entry with a key of at most `key`. Blocks.
     pub(crate) fn floor(&self, disk: &dyn Disk, path: &Path, key: i64) -> io::Result<Option<T>> {
-        if let Some(found) = floor(&self.memory, key) {
+        if let Some(found) = floor(&self.cached, key) {
             return Ok(Some(found));
         }
-        if self.in_file == 0 {
+        if self.file_entries == 0 {
             return Ok(None);
         }
         let file = mirror::open(disk, path, OpenMode::Read)?;
-        let (mut low, mut high) = (0, self.in_file);
+        let (mut low, mut high) = (0, self.file_entries);
         let mut found = None;
         while low < high {
             let middle = low + (high - low) / 2;
-            let entry: Option<T> = match read_one(&*file, middle) {
+            let entry: Option<T> = match read_entry(&*file, middle) {
                 // In a truncated file, the entries before the cut still help.
                 Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => None,
-                read => Some(read?),
+                result => Some(result?),
             };
             if entry.is_some_and(|entry| entry.key() <= key) {
                 found = entry;
@@ -320,7 +323,7 @@ impl<T: Entry> EntriesView<T> {
     }
 
     pub(crate) fn is_in_memory(&self) -> bool {
-        self.in_file == 0
+        self.file_entries == 0
     }
 
     /// Visits the entries with a key of at least `key` until `is_last` holds, and returns whether it did. Blocks.
@@ -332,39 +335,39 @@ impl<T: Entry> EntriesView<T> {
         mut is_last: impl FnMut(T) -> bool,
     ) -> io::Result<bool> {
         const ENTRIES_PER_READ: usize = 512;
-        if self.in_file > 0 {
+        if self.file_entries > 0 {
             let file = mirror::open(disk, path, OpenMode::Read)?;
-            let (mut low, mut high) = (0, self.in_file);
+            let (mut low, mut high) = (0, self.file_entries);
             while low < high {
                 let middle = low + (high - low) / 2;
-                if read_one::<T>(&*file, middle)?.key() < key {
+                if read_entry::<T>(&*file, middle)?.key() < key {
                     low = middle + 1;
                 } else {
                     high = middle;
                 }
             }
-            for first in (low..self.in_file).step_by(ENTRIES_PER_READ) {
-                let mut bytes = vec![0; ENTRIES_PER_READ.min(self.in_file - first) * T::LEN];
+            for first in (low..self.file_entries).step_by(ENTRIES_PER_READ) {
+                let mut bytes = vec![0; ENTRIES_PER_READ.min(self.file_entries - first) * T::LEN];
                 file.read_exact_at(&mut bytes, (first * T::LEN) as u64)?;
-                if bytes.chunks_exact(T::LEN).map(T::get).any(&mut is_last) {
+                if bytes.chunks_exact(T::LEN).map(T::decode).any(&mut is_last) {
                     return Ok(true);
                 }
             }
         }
-        Ok(self.memory.iter().copied().filter(|entry| entry.key() >= key).any(is_last))
+        Ok(self.cached.iter().copied().filter(|entry| entry.key() >= key).any(is_last))
     }
 
     /// All entries. Blocks.
-    pub(crate) fn all(&self, disk: &dyn Disk, path: &Path) -> io::Result<Vec<T>> {
-        let mut all = Vec::with_capacity(self.in_file + self.memory.len());
-        if self.in_file > 0 {
+    pub(crate) fn read_entries(&self, disk: &dyn Disk, path: &Path) -> io::Result<Vec<T>> {
+        let mut entries = Vec::with_capacity(self.file_entries + self.cached.len());
+        if self.file_entries > 0 {
             let file = mirror::open(disk, path, OpenMode::Read)?;
-            let mut bytes = vec![0; self.in_file * T::LEN];
+            let mut bytes = vec![0; self.file_entries * T::LEN];
             file.read_exact_at(&mut bytes, 0)?;
-            all.extend(bytes.chunks_exact(T::LEN).map(T::get));
+            entries.extend(bytes.chunks_exact(T::LEN).map(T::decode));
         }
-        all.extend_from_slice(&self.memory);
-        Ok(all)
+        entries.extend_from_slice(&self.cached);
+        Ok(entries)
     }
 }
 
@@ -375,16 +378,19 @@ pub(crate) fn floor<T: Entry>(entries: &[T], key: i64) -> Option<T> {
 }
 
 /// Reads entry number `index`.
-pub(crate) fn read_one<T: Entry>(file: &dyn File, index: usize) -> io::Result<T> {
+pub(crate) fn read_entry<T: Entry>(file: &dyn File, index: usize) -> io::Result<T> {
     let mut bytes = [0; 34];
     file.read_exact_at(&mut bytes[..T::LEN], (index * T::LEN) as u64)?;
-    Ok(T::get(&bytes[..T::LEN]))
+    Ok(T::decode(&bytes[..T::LEN]))
 }
 
 /// Reads a whole index file for inspection: its entries, and how many bytes are left over.
-pub(crate) fn read_all<T: Entry>(disk: &dyn Disk, path: &Path) -> io::Result<(Vec<T>, usize)> {
+pub(crate) fn read_index_file<T: Entry>(
+    disk: &dyn Disk,
+    path: &Path,
+) -> io::Result<(Vec<T>, usize)> {
     let bytes = disk.read(path)?;
     let entries = bytes.chunks_exact(T::LEN);
-    let extra = entries.remainder().len();
-    Ok((entries.map(T::get).collect(), extra))
+    let trailing_bytes = entries.remainder().len();
+    Ok((entries.map(T::decode).collect(), trailing_bytes))
 }

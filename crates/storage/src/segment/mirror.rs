@@ -11,32 +11,32 @@ use world::{Disk, File, OpenMode};
 
 use super::name;
 
-fn copy_of(path: &Path) -> Option<PathBuf> {
+fn copy_path(path: &Path) -> Option<PathBuf> {
     (path.extension()? == name::TXN_INDEX).then(|| path.with_extension(name::TXN_COPY))
 }
 
 /// Opens an index file, along with its copy if it has one.
 pub(crate) fn open(disk: &dyn Disk, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {
     let index = disk.open(path, mode)?;
-    let Some(copy) = copy_of(path) else { return Ok(index) };
+    let Some(copy) = copy_path(path) else { return Ok(index) };
     let marker = path.with_file_name(name::HAS_ABORTS);
     if mode == OpenMode::Create && !disk.exists(&marker) {
         disk.open(&marker, mode)?;
     }
-    Ok(Arc::new(Mirrored([index, disk.open(&copy, mode)?])))
+    Ok(Arc::new(MirroredFile([index, disk.open(&copy, mode)?])))
 }
 
 /// Removes an index file, along with its copy if it has one.
 pub(crate) fn remove(disk: &dyn Disk, path: &Path) -> io::Result<()> {
-    if let Some(copy) = copy_of(path).filter(|copy| disk.exists(copy)) {
+    if let Some(copy) = copy_path(path).filter(|copy| disk.exists(copy)) {
         disk.remove_file(&copy)?;
     }
     disk.remove_file(path)
 }
 
-struct Mirrored([Arc<dyn File>; 2]);
+struct MirroredFile([Arc<dyn File>; 2]);
 
-impl File for Mirrored {
+impl File for MirroredFile {
     fn write_all_at(&self, buffers: &[IoSlice<'_>], offset: u64) -> io::Result<()> {
         self.0.iter().try_for_each(|file| file.write_all_at(buffers, offset))
     }
@@ -75,8 +75,8 @@ impl File for Mirrored {
         self.0.iter().try_for_each(|file| file.sync_data())
     }
 
-    fn forget_cached(&self, offset: u64, len: u64) {
-        self.0.iter().for_each(|file| file.forget_cached(offset, len));
+    fn drop_cached(&self, offset: u64, len: u64) {
+        self.0.iter().for_each(|file| file.drop_cached(offset, len));
     }
 
     fn is_resident(&self, offset: u64, len: u64) -> bool {

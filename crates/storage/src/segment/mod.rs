@@ -16,12 +16,12 @@ use std::path::Path;
 use std::sync::Arc;
 
 use engine::Offset;
-use engine::log::retain::SegmentFacts;
+use engine::log::retain::SegmentInfo;
 use engine::log::roll::ActiveSegment;
 use wire::record::Header;
 use world::{Disk, File, OpenMode};
 
-use crate::job::Old;
+use crate::job::SourceSegment;
 
 pub(crate) mod cache;
 pub(crate) mod fetch;
@@ -32,11 +32,11 @@ pub(crate) mod name;
 pub(crate) mod scan;
 pub(crate) mod search;
 
-use index::{AbortedEntry, Entries, OffsetEntry, TimeEntry};
+use index::{AbortedEntry, Index, OffsetEntry, TimeEntry};
 
 /// The largest timestamp of a batch that a search may find: compaction leaves headers without records, and nobody reads
 /// the markers of transactions.
-pub(crate) fn largest_timestamp(header: &Header) -> i64 {
+pub(crate) fn searchable_max_timestamp(header: &Header) -> i64 {
     if header.record_count > 0 && !header.is_control() { header.max_timestamp } else { -1 }
 }
 
@@ -52,19 +52,19 @@ pub(crate) struct Segment {
     /// Bytes that survive a power loss.
     pub flushed_size: u64,
     /// Largest timestamp, and the last offset of the batch that brought it; -1 if there is none.
-    pub largest: (i64, Offset),
+    pub max_timestamp_and_offset: (i64, Offset),
     /// Max timestamp of the first batch, if not -1.
     pub first_timestamp: Option<i64>,
     pub created_ms: i64,
     /// Wall clock of the last write.
-    pub touched_ms: i64,
-    pub offsets: Entries<OffsetEntry>,
-    pub times: Entries<TimeEntry>,
-    pub aborted: Entries<AbortedEntry>,
+    pub last_modified_ms: i64,
+    pub offset_index: Index<OffsetEntry>,
+    pub time_index: Index<TimeEntry>,
+    pub txn_index: Index<AbortedEntry>,
     /// Timestamp of the last entry in `times`; -1 if there is none.
-    pub last_time: i64,
+    pub last_indexed_timestamp: i64,
     /// Bytes since the last entry in `offsets`.
-    pub since_entry: u64,
+    pub bytes_since_index_entry: u64,
     /// The index files survive a power loss. Those of the active segment need not: they are built again.
     pub indexes_synced: bool,
     pub file: Option<Arc<dyn File>>,
@@ -81,15 +81,15 @@ impl Segment {
             end: base,
             size: 0,
             flushed_size: 0,
-            largest: (-1, base),
+            max_timestamp_and_offset: (-1, base),
             first_timestamp: None,
             created_ms,
-            touched_ms: created_ms,
-            offsets: Entries::fresh(),
-            times: Entries::fresh(),
-            aborted: Entries::absent(),
-            last_time: -1,
-            since_entry: 0,
+            last_modified_ms: created_ms,
+            offset_index: Index::replacing_file(),
+            time_index: Index::replacing_file(),
+            txn_index: Index::empty(),
+            last_indexed_timestamp: -1,
+            bytes_since_index_entry: 0,
             indexes_synced: false,
             file: None,
             cache: Arc::default(),
@@ -99,48 +99,50 @@ impl Segment {
 
     /// From the batch on that the last entry of `offsets` names, what is in the file is yet to be taken. `newest` is the last
     /// entry of `times`.
-    pub(crate) fn resume_at(&mut self, last: OffsetEntry, newest: Option<TimeEntry>) {
-        self.size = u64::from(last.position);
-        if let Some(newest) = newest {
-            self.last_time = newest.timestamp;
-            self.largest = (newest.timestamp, self.base + Offset::from(newest.offset));
+    pub(crate) fn resume_at(&mut self, offset_entry: OffsetEntry, time_entry: Option<TimeEntry>) {
+        self.size = u64::from(offset_entry.position);
+        if let Some(time_entry) = time_entry {
+            self.last_indexed_timestamp = time_entry.timestamp;
+            self.max_timestamp_and_offset =
+                (time_entry.timestamp, self.base + Offset::from(time_entry.offset));
         }
     }
 
     /// The batch with this header lies at the end of the file now.
-    pub(crate) fn take(&mut self, header: &Header, interval: u32) {
+    pub(crate) fn record_batch(&mut self, header: &Header, index_interval: u32) {
         assert!(header.base_offset >= self.end, "offsets ascend within a segment");
         self.indexes_synced = false;
         if self.size == 0 && header.max_timestamp >= 0 {
             self.first_timestamp = Some(header.max_timestamp);
         }
-        let last = header.last_offset();
-        let largest = largest_timestamp(header);
-        if largest > self.largest.0 {
-            self.largest = (largest, last);
+        let last_offset = header.last_offset();
+        let max_timestamp = searchable_max_timestamp(header);
+        if max_timestamp > self.max_timestamp_and_offset.0 {
+            self.max_timestamp_and_offset = (max_timestamp, last_offset);
         }
-        if self.since_entry > u64::from(interval) {
+        if self.bytes_since_index_entry > u64::from(index_interval) {
             let position = u32::try_from(self.size).expect("a segment rolls before 2 GiB");
-            self.offsets.push(OffsetEntry { offset: self.relative(last), position });
-            self.index_time();
-            self.since_entry = 0;
+            self.offset_index
+                .push(OffsetEntry { offset: self.relative_offset(last_offset), position });
+            self.update_time_index();
+            self.bytes_since_index_entry = 0;
         }
-        self.since_entry += header.size as u64;
+        self.bytes_since_index_entry += header.size as u64;
         self.size += header.size as u64;
         self.end = header.next_offset();
     }
 
     /// Adds the largest timestamp to the time index if it is news: with each offset entry, and when the
     /// segment is sealed or closed. One without offset entries is walked whole whenever it is opened, and needs none.
-    pub(crate) fn index_time(&mut self) {
-        let (timestamp, offset) = self.largest;
-        if timestamp > self.last_time && self.offsets.len() > 0 {
-            self.times.push(TimeEntry { timestamp, offset: self.relative(offset) });
-            self.last_time = timestamp;
+    pub(crate) fn update_time_index(&mut self) {
+        let (timestamp, offset) = self.max_timestamp_and_offset;
+        if timestamp > self.last_indexed_timestamp && self.offset_index.len() > 0 {
+            self.time_index.push(TimeEntry { timestamp, offset: self.relative_offset(offset) });
+            self.last_indexed_timestamp = timestamp;
         }
     }
 
-    pub(crate) fn relative(&self, offset: Offset) -> u32 {
+    pub(crate) fn relative_offset(&self, offset: Offset) -> u32 {
         u32::try_from(offset - self.base).expect("a segment rolls before its offsets overflow")
     }
 
@@ -149,17 +151,18 @@ impl Segment {
     }
 
     /// Whether no flush, in flight or to come, has anything to do with its files.
-    pub(crate) fn is_settled(&self) -> bool {
-        let has_written =
-            self.offsets.is_written() && self.times.is_written() && self.aborted.is_written();
-        self.indexes_synced && has_written && !self.is_dirty()
+    pub(crate) fn is_fully_flushed(&self) -> bool {
+        let indexes_written = self.offset_index.is_written()
+            && self.time_index.is_written()
+            && self.txn_index.is_written();
+        self.indexes_synced && indexes_written && !self.is_dirty()
     }
 
     /// All of it is on disk for ever, and none of it need be in memory.
-    pub(crate) fn settle(&mut self) {
+    pub(crate) fn mark_fully_flushed(&mut self) {
         self.flushed_size = self.size;
-        self.offsets.mark_written(self.offsets.len(), 0);
-        self.times.mark_written(self.times.len(), 0);
+        self.offset_index.mark_written(self.offset_index.len(), 0);
+        self.time_index.mark_written(self.time_index.len(), 0);
         self.indexes_synced = true;
     }
 
@@ -174,32 +177,41 @@ impl Segment {
     }
 
     /// For [`engine::log::roll`], as if `ahead` more bytes had been written.
-    pub(crate) fn active(&self, ahead: u64, interval: u32) -> ActiveSegment {
-        let entries_ahead =
-            usize::try_from(ahead / u64::from(interval.max(1))).unwrap_or(usize::MAX);
+    pub(crate) fn roll_params(&self, pending_bytes: u64, index_interval: u32) -> ActiveSegment {
+        let pending_entries =
+            usize::try_from(pending_bytes / u64::from(index_interval.max(1))).unwrap_or(usize::MAX);
         ActiveSegment {
             base: self.base,
-            size: self.size + ahead,
+            size: self.size + pending_bytes,
             first_timestamp: self.first_timestamp,
             created_ms: self.created_ms,
-            index_entries: self.offsets.len() + entries_ahead,
-            time_entries: self.times.len() + entries_ahead,
+            index_entries: self.offset_index.len() + pending_entries,
+            time_entries: self.time_index.len() + pending_entries,
         }
     }
 
     /// For a pass over a compacted log.
-    pub(crate) fn old(&self) -> Old {
-        Old { base: self.base, end: self.end, size: self.size, touched_ms: self.touched_ms }
+    pub(crate) fn rewrite_source(&self) -> SourceSegment {
+        SourceSegment {
+            base: self.base,
+            end: self.end,
+            size: self.size,
+            last_modified_ms: self.last_modified_ms,
+        }
     }
 
     /// For [`engine::log::retain`].
-    pub(crate) fn facts(&self) -> SegmentFacts {
-        SegmentFacts {
+    pub(crate) fn summary(&self) -> SegmentInfo {
+        SegmentInfo {
             base: self.base,
             end: self.end,
             size: self.size,
             oldest_ms: self.first_timestamp.unwrap_or(self.created_ms),
-            newest_ms: if self.largest.0 >= 0 { self.largest.0 } else { self.touched_ms },
+            newest_ms: if self.max_timestamp_and_offset.0 >= 0 {
+                self.max_timestamp_and_offset.0
+            } else {
+                self.last_modified_ms
+            },
         }
     }
 }

@@ -33,31 +33,31 @@ pub(crate) const PARTITION_METADATA: &str = "partition.metadata";
 pub(crate) const EPOCHS: &str = "leader-epoch-checkpoint";
 
 /// `dir/00000000000000000042.kind`.
-pub(crate) fn file(dir: &Path, base: Offset, kind: &str) -> PathBuf {
-    dir.join(format!("{base:020}.{kind}"))
+pub(crate) fn file(dir: &Path, base: Offset, extension: &str) -> PathBuf {
+    dir.join(format!("{base:020}.{extension}"))
 }
 
 /// What the folder of a partition is called when it is out of the way: as the partition, as far as there is room, and then
 /// `rest`.
-pub(crate) fn aside(partition: &TopicPartition, rest: &str) -> String {
+pub(crate) fn dir_with_suffix(partition: &TopicPartition, suffix: &str) -> String {
     /// The longest name that file systems take: some partitions have one of that length.
     const NAME_MAX: usize = 255;
     let name = partition.to_string();
-    format!("{}{rest}", name.get(..NAME_MAX - rest.len()).unwrap_or(&name))
+    format!("{}{suffix}", name.get(..NAME_MAX - suffix.len()).unwrap_or(&name))
 }
 
 /// Splits `00000000000000000042.log` into offset and kind.
 pub(crate) fn parse(name: &str) -> Option<(Offset, &str)> {
-    let (digits, kind) = name.split_once('.')?;
+    let (digits, extension) = name.split_once('.')?;
     let is_number = digits.len() == 20 && digits.bytes().all(|byte| byte.is_ascii_digit());
-    is_number.then_some((digits.parse().ok()?, kind))
+    is_number.then_some((digits.parse().ok()?, extension))
 }
 
 /// `topic-3`, as the folder of a partition is called.
 pub(crate) fn parse_dir(name: &str) -> Option<TopicPartition> {
     let (topic, partition) = name.rsplit_once('-')?;
-    let legal = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
-    let is_topic = (1..=249).contains(&topic.len()) && topic.bytes().all(legal);
+    let is_legal = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
+    let is_topic = (1..=249).contains(&topic.len()) && topic.bytes().all(is_legal);
     let is_number = !partition.is_empty() && partition.bytes().all(|byte| byte.is_ascii_digit());
     (is_topic && is_number).then_some(TopicPartition::new(topic, partition.parse().ok()?))
 }
@@ -81,7 +81,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_kafkas() {
+    fn names_match_kafka() {
         let path = file(Path::new("/d/t-0"), 42, LOG);
         assert_eq!(path, Path::new("/d/t-0/00000000000000000042.log"));
         assert_eq!(parse("00000000000000000042.log"), Some((42, "log")));
@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn a_topic_id_reads_back_from_partition_metadata() {
+    fn topic_id_round_trips_through_partition_metadata() {
         let id = wire::Uuid([0xfe, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 0xff]);
         assert_eq!(parse_metadata(&metadata_text(id)), Some(id));
         assert_eq!(parse_metadata("version: 0\ntopic_id: short"), None);

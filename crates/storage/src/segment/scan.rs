@@ -8,13 +8,13 @@ use wire::record::{Batch, BatchError, EndMarker, HEADER_LEN, Header, Limits};
 use world::File;
 
 /// Read at once when whole batches are wanted.
-const WHOLE_READ: usize = 256 << 10;
+const BATCH_READ_BYTES: usize = 256 << 10;
 /// Read at once when headers are wanted: a few small batches.
-const HEADER_READ: usize = 4 << 10;
+const HEADER_READ_BYTES: usize = 4 << 10;
 
 /// How closely batches are looked at.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Depth {
+pub(crate) enum ScanDepth {
     /// Headers only (and markers of control batches).
     Headers,
     /// Checksums as well.
@@ -23,7 +23,7 @@ pub(crate) enum Depth {
 
 /// A batch that was walked over.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Seen {
+pub(crate) struct ScannedBatch {
     pub position: u64,
     pub header: Header,
     /// What a control batch holds.
@@ -32,11 +32,11 @@ pub(crate) struct Seen {
 
 /// Why a walk ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Ending {
+pub(crate) enum ScanEnd {
     /// At the end of the file.
-    End,
+    Eof,
     /// At bytes that are no batch: what is wrong with them.
-    Bad(String),
+    Invalid(String),
 }
 
 /// A walk over a file, from `position` to `end`.
@@ -45,16 +45,16 @@ pub(crate) struct Scan<'a> {
     position: u64,
     end: u64,
     /// Batches that end behind this offset are verified.
-    safe: Offset,
+    verify_above: Offset,
     window: Vec<u8>,
-    window_at: u64,
+    window_position: u64,
     next_offset: Offset,
     /// Behind the last offset that belongs here.
     end_offset: Offset,
     /// Whether each batch begins where the one before it ends.
     is_dense: bool,
     /// Where the last batch begins, and its bytes.
-    last: (u64, usize),
+    last_batch: (u64, usize),
 }
 
 impl<'a> Scan<'a> {
@@ -64,26 +64,26 @@ impl<'a> Scan<'a> {
         position: u64,
         end: u64,
         offsets: Range<Offset>,
-        depth: Depth,
+        depth: ScanDepth,
     ) -> Self {
         let window = Vec::new();
-        let (window_at, next_offset, end_offset) = (0, offsets.start, offsets.end);
+        let (window_position, next_offset, end_offset) = (0, offsets.start, offsets.end);
         let (is_dense, last) = (false, (position, 0));
-        let safe = match depth {
-            Depth::Headers => Offset::MAX,
-            Depth::Checksums => 0,
+        let verify_above = match depth {
+            ScanDepth::Headers => Offset::MAX,
+            ScanDepth::Checksums => 0,
         };
         Self {
             file,
             position,
             end,
-            safe,
+            verify_above,
             window,
-            window_at,
+            window_position,
             next_offset,
             end_offset,
             is_dense,
-            last,
+            last_batch: last,
         }
     }
 
@@ -93,8 +93,8 @@ impl<'a> Scan<'a> {
     }
 
     /// Checksums as well, of the batches that end behind `safe`.
-    pub(crate) fn verify_behind(self, safe: Offset) -> Self {
-        Self { safe, ..self }
+    pub(crate) fn verifying_above(self, verify_above: Offset) -> Self {
+        Self { verify_above, ..self }
     }
 
     /// Where the next batch begins.
@@ -108,59 +108,59 @@ impl<'a> Scan<'a> {
     }
 
     /// The last batch seen, if all of it was looked at ([`Depth::Checksums`]).
-    pub(crate) fn last(&self) -> &[u8] {
-        let (position, size) = self.last;
-        let from = usize::try_from(position - self.window_at).expect("a window is in memory");
+    pub(crate) fn last_batch(&self) -> &[u8] {
+        let (position, size) = self.last_batch;
+        let from = usize::try_from(position - self.window_position).expect("a window is in memory");
         &self.window[from..from + size]
     }
 
     /// The next batch, or why there is none.
-    pub(crate) fn step(&mut self) -> io::Result<Result<Seen, Ending>> {
+    pub(crate) fn step(&mut self) -> io::Result<Result<ScannedBatch, ScanEnd>> {
         if self.position >= self.end {
-            return Ok(Err(Ending::End));
+            return Ok(Err(ScanEnd::Eof));
         }
-        let left = self.end - self.position;
-        let head = HEADER_LEN.min(usize::try_from(left).unwrap_or(usize::MAX));
-        let bytes = self.bytes(head)?;
+        let remaining = self.end - self.position;
+        let header_len = HEADER_LEN.min(usize::try_from(remaining).unwrap_or(usize::MAX));
+        let bytes = self.peek(header_len)?;
         if bytes.iter().all(|byte| *byte == 0) {
-            return Ok(Err(Ending::Bad("zeros".to_owned())));
+            return Ok(Err(ScanEnd::Invalid("zeros".to_owned())));
         }
         let header = match Header::parse(bytes) {
             Ok(header) => header,
-            Err(error) => return Ok(Err(Ending::Bad(error.to_string()))),
+            Err(error) => return Ok(Err(ScanEnd::Invalid(error.to_string()))),
         };
-        if header.size as u64 > left {
-            let has = usize::try_from(left).unwrap_or(usize::MAX);
-            let cut = BatchError::Cut { needed: header.size, has };
-            return Ok(Err(Ending::Bad(cut.to_string())));
+        if header.size as u64 > remaining {
+            let available = usize::try_from(remaining).unwrap_or(usize::MAX);
+            let error = BatchError::Truncated { needed: header.size, available };
+            return Ok(Err(ScanEnd::Invalid(error.to_string())));
         }
         if let Err(problem) = self.check_offsets(&header) {
-            return Ok(Err(Ending::Bad(problem)));
+            return Ok(Err(ScanEnd::Invalid(problem)));
         }
         let mut marker = None;
-        let verify = header.next_offset() > self.safe;
+        let verify = header.next_offset() > self.verify_above;
         if verify || header.is_control() {
-            let batch = match Batch::parse(self.bytes(header.size)?) {
+            let batch = match Batch::parse(self.peek(header.size)?) {
                 Ok(batch) => batch,
-                Err(error) => return Ok(Err(Ending::Bad(error.to_string()))),
+                Err(error) => return Ok(Err(ScanEnd::Invalid(error.to_string()))),
             };
             if verify && let Err(error) = batch.verify() {
-                return Ok(Err(Ending::Bad(error.to_string())));
+                return Ok(Err(ScanEnd::Invalid(error.to_string())));
             }
             marker = end_marker(&batch);
         }
-        let seen = Seen { position: self.position, header, marker };
-        self.last = (self.position, header.size);
+        let scanned = ScannedBatch { position: self.position, header, marker };
+        self.last_batch = (self.position, header.size);
         self.position += header.size as u64;
         self.next_offset = header.next_offset();
-        Ok(Ok(seen))
+        Ok(Ok(scanned))
     }
 
     fn check_offsets(&self, header: &Header) -> Result<(), String> {
         let (found, expected, end) = (header.base_offset, self.next_offset, self.end_offset);
         // Whoever begins in the middle does not know where the batch before it ends.
-        let follows = self.is_dense && (self.position == 0 || self.last.1 > 0);
-        if follows && found != expected {
+        let must_be_contiguous = self.is_dense && (self.position == 0 || self.last_batch.1 > 0);
+        if must_be_contiguous && found != expected {
             return Err(format!("batch has offset {found}, expected {expected}"));
         }
         if found < expected || header.last_offset_delta < 0 {
@@ -174,18 +174,24 @@ impl<'a> Scan<'a> {
     }
 
     /// The next `len` bytes, which lie before the end.
-    fn bytes(&mut self, len: usize) -> io::Result<&[u8]> {
-        let from =
-            self.position.checked_sub(self.window_at).and_then(|at| usize::try_from(at).ok());
+    fn peek(&mut self, len: usize) -> io::Result<&[u8]> {
+        let from = self
+            .position
+            .checked_sub(self.window_position)
+            .and_then(|distance| usize::try_from(distance).ok());
         if let Some(from) = from
             && from + len <= self.window.len()
         {
             return Ok(&self.window[from..from + len]);
         }
-        let ahead = if self.next_offset >= self.safe { WHOLE_READ } else { HEADER_READ };
-        let left = usize::try_from(self.end - self.position).unwrap_or(usize::MAX);
-        self.window.resize(len.max(ahead).min(left.max(len)), 0);
-        self.window_at = self.position;
+        let read_ahead = if self.next_offset >= self.verify_above {
+            BATCH_READ_BYTES
+        } else {
+            HEADER_READ_BYTES
+        };
+        let remaining = usize::try_from(self.end - self.position).unwrap_or(usize::MAX);
+        self.window.resize(len.max(read_ahead).min(remaining.max(len)), 0);
+        self.window_position = self.position;
         self.file.read_exact_at(&mut self.window, self.position)?;
         Ok(&self.window[..len])
     }

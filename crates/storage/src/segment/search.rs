@@ -5,24 +5,24 @@ use wire::record::scan::scan;
 use wire::record::{Batch, Batches, Header};
 
 use crate::error::ReadError;
-use crate::job::TimestampFound;
+use crate::job::TimestampAndOffset;
 use crate::partition_log::ReadRequest;
-use crate::segment::fetch::{Place, Source};
-use crate::segment::largest_timestamp;
+use crate::segment::fetch::{BatchPosition, SegmentReader};
+use crate::segment::searchable_max_timestamp;
 
 /// Batches read at once while searching.
 const SEARCH_BYTES: usize = 64 << 10;
 
 /// The first record that is so late, and at this offset or behind it.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Wanted {
+pub(crate) struct TimestampTarget {
     pub(crate) timestamp: i64,
     pub(crate) from: Offset,
 }
 
-impl Wanted {
+impl TimestampTarget {
     /// Looks for it in a batch.
-    pub(crate) fn find(self, batch: &Batch<'_>) -> Option<TimestampFound> {
+    pub(crate) fn find(self, batch: &Batch<'_>) -> Option<TimestampAndOffset> {
         let header = batch.header();
         if header.max_timestamp < self.timestamp || header.is_control() {
             return None;
@@ -30,56 +30,56 @@ impl Wanted {
         let mut first = None;
         let scanned = scan(batch, |record| {
             if record.timestamp >= self.timestamp && record.offset >= self.from {
-                first.get_or_insert(found(header, record.offset, record.timestamp));
+                first.get_or_insert(timestamp_and_offset(header, record.offset, record.timestamp));
             }
         });
-        first.or_else(|| scanned.is_err().then(|| whole(header, self.from)))
+        first.or_else(|| scanned.is_err().then(|| from_header(header, self.from)))
     }
 }
 
 /// The newest record of a batch, at `from` or behind it.
-pub(crate) fn newest(batch: &Batch<'_>, from: Offset) -> Option<TimestampFound> {
+pub(crate) fn max_timestamp_record(batch: &Batch<'_>, from: Offset) -> Option<TimestampAndOffset> {
     let header = batch.header();
-    if largest_timestamp(header) < 0 || header.next_offset() <= from {
+    if searchable_max_timestamp(header) < 0 || header.next_offset() <= from {
         return None;
     }
-    let mut newest = None;
+    let mut latest = None;
     let scanned = scan(batch, |record| {
         if record.offset >= from {
-            let its = found(header, record.offset, record.timestamp);
-            newest = TimestampFound::newer(newest, Some(its));
+            let candidate = timestamp_and_offset(header, record.offset, record.timestamp);
+            latest = TimestampAndOffset::latest_of(latest, Some(candidate));
         }
     });
-    if scanned.is_ok() { newest } else { Some(whole(header, from)) }
+    if scanned.is_ok() { latest } else { Some(from_header(header, from)) }
 }
 
 /// Its checksum is right: what we cannot unpack was sent so, and nothing is known of but the batch.
-fn whole(header: &Header, from: Offset) -> TimestampFound {
-    found(header, header.base_offset.max(from), header.max_timestamp)
+fn from_header(header: &Header, from: Offset) -> TimestampAndOffset {
+    timestamp_and_offset(header, header.base_offset.max(from), header.max_timestamp)
 }
 
-fn found(header: &Header, offset: Offset, timestamp: i64) -> TimestampFound {
-    TimestampFound { offset, timestamp, leader_epoch: header.leader_epoch }
+fn timestamp_and_offset(header: &Header, offset: Offset, timestamp: i64) -> TimestampAndOffset {
+    TimestampAndOffset { offset, timestamp, leader_epoch: header.leader_epoch }
 }
 
-impl Source<'_> {
+impl SegmentReader<'_> {
     /// Gives the batches from the one on that holds `from`, until `each` has found something. `place` says where a batch
     /// begins that holds an offset, or one somewhat before it.
-    pub(crate) fn walk<T>(
+    pub(crate) fn find_batch<T>(
         &self,
         from: Offset,
-        place: impl Fn(Offset) -> Result<Place, ReadError>,
-        mut each: impl FnMut(&Batch<'_>) -> Option<T>,
+        locate: impl Fn(Offset) -> Result<BatchPosition, ReadError>,
+        mut visit: impl FnMut(&Batch<'_>) -> Option<T>,
     ) -> Result<Option<T>, ReadError> {
         let mut request =
             ReadRequest { from, limit: Offset::MAX, max_bytes: SEARCH_BYTES, at_least_one: true };
         loop {
-            let place = place(request.from)?;
-            let Some(pieces) = self.fetch(place, &request)? else { return Ok(None) };
-            for batch in pieces.iter().flat_map(|piece| Batches::new(piece)) {
+            let locate = locate(request.from)?;
+            let Some(chunks) = self.fetch(locate, &request)? else { return Ok(None) };
+            for batch in chunks.iter().flat_map(|chunk| Batches::new(chunk)) {
                 let batch = batch.expect("a fetch gives whole batches");
-                if let Some(found) = each(&batch) {
-                    return Ok(Some(found));
+                if let Some(result) = visit(&batch) {
+                    return Ok(Some(result));
                 }
                 request.from = batch.header().next_offset();
             }

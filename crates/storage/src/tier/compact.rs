@@ -17,46 +17,51 @@ use std::sync::Arc;
 
 use engine::Offset;
 use engine::log::Epochs;
-use engine::log::compact::{Aborted, Cleaning, Compaction, Keys};
-use engine::tier::Stored;
+use engine::log::compact::{AbortedRange, CleanerPass, CompactionPlan, OffsetMap};
+use engine::tier::RemoteSegment;
 use world::OpenMode;
 
-use super::{BucketSegment, CopyJob};
-use crate::job::{CompactError, Kinds, Old, Rewrite};
+use super::{CopyJob, RemoteSegmentReader};
+use crate::job::{CompactError, FileExtensions, SegmentRewriter, SourceSegment};
 use crate::segment::index::AbortedEntry;
 
 /// These files are of use to one step only. What a crash leaves of them goes with the next start.
-pub(crate) const KINDS: Kinds = Kinds { read: "fetched.tmp", written: "copy.tmp" };
+pub(crate) const EXTENSIONS: FileExtensions =
+    FileExtensions { input: "fetched.tmp", output: "copy.tmp" };
 
 /// A pass, in steps. Whoever knows the bucket brings segments here ([`Self::take`]) and the copies there.
-pub struct BucketPass {
-    rewrite: Rewrite,
-    plan: Compaction,
+pub struct RemoteCompaction {
+    rewriter: SegmentRewriter,
+    plan: CompactionPlan,
     /// How many bytes the keys may take.
-    keys_bytes_max: usize,
-    stage: Stage,
+    offset_map_bytes_max: usize,
+    phase: Phase,
 }
 
-enum Stage {
+enum Phase {
     /// Keys are read.
-    Learning { keys: Option<Keys>, aborted: Vec<Aborted> },
+    Mapping { offset_map: Option<OffsetMap>, aborted: Vec<AbortedRange> },
     /// All that is to be known is.
-    Writing(Cleaning),
+    Writing(CleanerPass),
     /// No record goes.
     Merging,
 }
 
-impl BucketPass {
-    pub(crate) fn new(rewrite: Rewrite, plan: Compaction, keys_bytes_max: usize) -> Self {
-        let stage = match plan.keeps_all {
-            true => Stage::Merging,
-            false => Stage::Learning { keys: None, aborted: Vec::new() },
+impl RemoteCompaction {
+    pub(crate) fn new(
+        rewriter: SegmentRewriter,
+        plan: CompactionPlan,
+        offset_map_bytes_max: usize,
+    ) -> Self {
+        let phase = match plan.merge_only {
+            true => Phase::Merging,
+            false => Phase::Mapping { offset_map: None, aborted: Vec::new() },
         };
-        Self { rewrite, plan, keys_bytes_max, stage }
+        Self { rewriter, plan, offset_map_bytes_max, phase }
     }
 
     /// What the pass is about.
-    pub fn plan(&self) -> Compaction {
+    pub fn plan(&self) -> CompactionPlan {
         self.plan
     }
 
@@ -64,14 +69,19 @@ impl BucketPass {
     ///
     /// # Errors
     /// When there is no room.
-    pub fn take(&self, segment: &Stored, bytes: &[u8], at: u64) -> Result<(), CompactError> {
-        let path = self.rewrite.file(segment.base, KINDS.read);
+    pub fn write_download(
+        &self,
+        segment: &RemoteSegment,
+        bytes: &[u8],
+        position: u64,
+    ) -> Result<(), CompactError> {
+        let path = self.rewriter.path_of(segment.base, EXTENSIONS.input);
         let write = || {
-            let file = self.rewrite.disk.open(&path, OpenMode::Create)?;
-            if at == 0 {
+            let file = self.rewriter.disk.open(&path, OpenMode::Create)?;
+            if position == 0 {
                 file.set_len(0)?;
             }
-            file.write_all_at(&[IoSlice::new(bytes)], at)
+            file.write_all_at(&[IoSlice::new(bytes)], position)
         };
         write().map_err(|source| CompactError::Write { path: path.clone(), source })
     }
@@ -84,18 +94,24 @@ impl BucketPass {
     ///
     /// # Panics
     /// After the first [`Self::write`], or when no record is to go.
-    pub fn learn(&mut self, segment: &BucketSegment) -> Result<bool, CompactError> {
-        let Stage::Learning { keys, aborted } = &mut self.stage else {
+    pub fn add_keys(&mut self, segment: &RemoteSegmentReader) -> Result<bool, CompactError> {
+        let Phase::Mapping { offset_map, aborted } = &mut self.phase else {
             panic!("keys are learned before anything is written")
         };
         // Not before: it takes a while to get so much memory.
-        let keys = keys.get_or_insert_with(|| self.plan.keys(self.keys_bytes_max));
-        let its: Vec<Aborted> = segment.all_aborted().collect();
-        let (old, from) = (old(segment.stored()), self.plan.from);
-        let full = self.rewrite.read_keys(&old, from, &its.iter().copied().collect(), keys)?;
-        aborted.extend(its);
-        self.plan.to = full.unwrap_or(self.plan.to);
-        Ok(full.is_none())
+        let offset_map =
+            offset_map.get_or_insert_with(|| self.plan.new_offset_map(self.offset_map_bytes_max));
+        let segment_aborts: Vec<AbortedRange> = segment.all_aborted().collect();
+        let (source, from) = (rewrite_source(segment.metadata()), self.plan.from);
+        let first_unmapped = self.rewriter.fill_offset_map(
+            &source,
+            from,
+            &segment_aborts.iter().copied().collect(),
+            offset_map,
+        )?;
+        aborted.extend(segment_aborts);
+        self.plan.to = first_unmapped.unwrap_or(self.plan.to);
+        Ok(first_unmapped.is_none())
     }
 
     /// Writes what is left of a group of segments that are here. `epochs` are those of the manifest. Blocks.
@@ -105,42 +121,46 @@ impl BucketPass {
     ///
     /// # Panics
     /// When the group is empty.
-    pub fn write(
+    pub fn rewrite_group(
         &mut self,
-        group: &[Arc<BucketSegment>],
+        group: &[Arc<RemoteSegmentReader>],
         epochs: &Epochs,
     ) -> Result<CopyJob, CompactError> {
         let last = group.last().expect("a group has segments");
-        if let Stage::Learning { keys, aborted } = &mut self.stage {
-            let keys = keys.take().unwrap_or_else(|| Keys::new(0, 0));
+        if let Phase::Mapping { offset_map, aborted } = &mut self.phase {
+            let offset_map = offset_map.take().unwrap_or_else(|| OffsetMap::new(0, 0));
             let aborted = std::mem::take(aborted).into_iter().collect();
             // Who had written what is noted of each segment: no header has to stay for that.
-            let Rewrite { config, now_ms, .. } = &self.rewrite;
-            let cleaning = Cleaning::new(keys, aborted, [].into(), epochs.clone(), config, *now_ms);
+            let SegmentRewriter { config, now_ms, .. } = &self.rewriter;
+            let cleaner =
+                CleanerPass::new(offset_map, aborted, [].into(), epochs.clone(), config, *now_ms);
             // The last segment may reach further: what a tombstone there covers has yet to be found out.
-            let cleaning = cleaning.covering_from(self.plan.to);
+            let cleaner = cleaner.with_tombstones_retained_from(self.plan.to);
             // However old one is, until now readers have found here what it covers.
-            self.stage = Stage::Writing(cleaning.meeting_from(self.plan.from));
+            self.phase = Phase::Writing(cleaner.with_horizons_ignored_from(self.plan.from));
         }
-        let (cleaning, aborted) = match &mut self.stage {
+        let (cleaner, aborted) = match &mut self.phase {
             // What was aborted is gone.
-            Stage::Writing(cleaning) => (Some(cleaning), Vec::new()),
-            Stage::Merging => (None, aborted_in(group)),
-            Stage::Learning { .. } => unreachable!("it has just ended"),
+            Phase::Writing(cleaner) => (Some(cleaner), Vec::new()),
+            Phase::Merging => (None, aborted_in(group)),
+            Phase::Mapping { .. } => unreachable!("it has just ended"),
         };
-        let olds: Vec<Old> = group.iter().map(|segment| old(segment.stored())).collect();
-        let new = self.rewrite.write_group(&olds, cleaning)?;
-        let path = self.rewrite.file(new.base, KINDS.written);
-        let disk = self.rewrite.disk.clone();
-        let copy = CopyJob::new(disk, path, &new, new.base, epochs.clone());
-        Ok(copy.with_notes(last.producers_bytes(), aborted))
+        let sources: Vec<SourceSegment> =
+            group.iter().map(|segment| rewrite_source(segment.metadata())).collect();
+        let new_segment = self.rewriter.write_group(&sources, cleaner)?;
+        let path = self.rewriter.path_of(new_segment.base, EXTENSIONS.output);
+        let disk = self.rewriter.disk.clone();
+        let job = CopyJob::new(disk, path, &new_segment, new_segment.base, epochs.clone());
+        Ok(job.with_state(last.producer_snapshot(), aborted))
     }
 
     /// Removes what a step had here, of segments that begin at these offsets. Blocks.
-    pub fn clear(&self, bases: impl IntoIterator<Item = Offset>) {
+    pub fn remove_temp_files(&self, bases: impl IntoIterator<Item = Offset>) {
         for base in bases {
-            for path in [KINDS.read, KINDS.written].map(|kind| self.rewrite.file(base, kind)) {
-                let _: io::Result<()> = self.rewrite.disk.remove_file(&path);
+            for path in [EXTENSIONS.input, EXTENSIONS.output]
+                .map(|extension| self.rewriter.path_of(base, extension))
+            {
+                let _: io::Result<()> = self.rewriter.disk.remove_file(&path);
             }
         }
     }
@@ -148,14 +168,14 @@ impl BucketPass {
 
 /// The aborted transactions with records in these segments. One that spans several is noted of each, by a later leader
 /// perhaps without its beginning.
-fn aborted_in(group: &[Arc<BucketSegment>]) -> Vec<AbortedEntry> {
-    let mut all = group.iter().flat_map(|it| it.aborted_entries()).copied().collect::<Vec<_>>();
-    all.sort_unstable_by_key(|it| (it.last_offset, it.first_offset));
-    all.dedup_by_key(|it| it.last_offset);
-    all
+fn aborted_in(group: &[Arc<RemoteSegmentReader>]) -> Vec<AbortedEntry> {
+    let mut entries = group.iter().flat_map(|it| it.aborted_entries()).copied().collect::<Vec<_>>();
+    entries.sort_unstable_by_key(|it| (it.last_offset, it.first_offset));
+    entries.dedup_by_key(|it| it.last_offset);
+    entries
 }
 
-fn old(segment: &Stored) -> Old {
-    let Stored { base, end, log_bytes: size, newest_ms: touched_ms, .. } = *segment;
-    Old { base, end, size, touched_ms }
+fn rewrite_source(segment: &RemoteSegment) -> SourceSegment {
+    let RemoteSegment { base, end, log_bytes: size, newest_ms: last_modified_ms, .. } = *segment;
+    SourceSegment { base, end, size, last_modified_ms }
 }

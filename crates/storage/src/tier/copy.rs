@@ -10,25 +10,25 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use engine::log::{Epochs, snapshot};
-use engine::tier::{ObjectId, Stored};
+use engine::tier::{ObjectId, RemoteSegment};
 use engine::{LeaderEpoch, Offset};
 use wire::record::batch::Crc32c;
-use wire::record::{Header, thin};
+use wire::record::{Header, filter};
 use world::{Disk, File, OpenMode};
 
-use super::notes::Notes;
+use super::indexes::RemoteSegmentIndexes;
 use crate::error::ReadError;
-use crate::job::Old;
+use crate::job::SourceSegment;
 use crate::segment::Segment;
-use crate::segment::index::{AbortedEntry, EntriesView};
+use crate::segment::index::{AbortedEntry, IndexView};
 use crate::segment::name;
-use crate::segment::scan::{Depth, Ending, Scan};
-use crate::swaps::{Look, Swaps};
+use crate::segment::scan::{Scan, ScanDepth, ScanEnd};
+use crate::swaps::{SwapCounter, SwapSnapshot};
 
 /// One entry of the indexes per so many bytes: more than on disk, as larger parts are read.
 const INDEX_INTERVAL: u32 = 64 << 10;
 /// Room beside a part: for a batch as large as topics take by default.
-const BEYOND_MAX: usize = (1 << 20) + 12;
+const OVERSHOOT_MAX: usize = (1 << 20) + 12;
 
 /// Gives the object of a segment, part by part, and then what a manifest says of it.
 pub struct CopyJob {
@@ -39,32 +39,32 @@ pub struct CopyJob {
     /// Bytes of the file that are batches.
     size: u64,
     /// Where in the file the next batch begins, and its first offset or one before.
-    next: (u64, Offset),
+    cursor: (u64, Offset),
     /// Where the segment ends.
-    end: Offset,
+    segment_end: Offset,
     /// Where the copy ends.
-    until: Offset,
+    copy_end: Offset,
     /// The further segments that it reads.
-    following: VecDeque<Old>,
+    following: VecDeque<SourceSegment>,
     epochs: Epochs,
     /// What else is to be read, until it was.
-    known: Option<Known>,
+    state_files: Option<StateFiles>,
     /// Whether the files are still those that are meant.
-    look: Look,
+    swap_snapshot: SwapSnapshot,
     /// The segment as it is in the bucket. It begins where the last one there ended.
-    copy: Segment,
-    notes: Notes,
+    remote_segment: Segment,
+    indexes: RemoteSegmentIndexes,
     /// Verified, and not given yet.
-    ready: Vec<u8>,
+    buffer: Vec<u8>,
     crc: Crc32c,
     /// How long the notes are, once they were made.
-    notes_bytes: Option<u32>,
+    indexes_bytes: Option<u32>,
 }
 
 /// Files in which a log says what the batches of a segment do not.
-pub(crate) struct Known {
+pub(crate) struct StateFiles {
     /// Where aborted transactions may be found, from this segment on.
-    pub aborted: Vec<(PathBuf, EntriesView<AbortedEntry>)>,
+    pub txn_indexes: Vec<(PathBuf, IndexView<AbortedEntry>)>,
     /// What was known of producers at the end.
     pub snapshot: PathBuf,
 }
@@ -78,48 +78,52 @@ impl CopyJob {
         from: Offset,
         epochs: Epochs,
     ) -> Self {
-        let mut copy = Segment::new(from, segment.created_ms);
-        copy.touched_ms = segment.touched_ms;
+        let mut remote_segment = Segment::new(from, segment.created_ms);
+        remote_segment.last_modified_ms = segment.last_modified_ms;
         Self {
             disk,
             path,
             file: segment.file.clone(),
             size: segment.size,
-            next: (0, segment.base),
-            end: segment.end,
-            until: segment.end,
+            cursor: (0, segment.base),
+            segment_end: segment.end,
+            copy_end: segment.end,
             following: VecDeque::new(),
             epochs,
-            known: None,
-            look: Swaps::default().look(),
-            copy,
-            notes: Notes { is_dense: true, ..Notes::default() },
-            ready: Vec::new(),
+            state_files: None,
+            swap_snapshot: SwapCounter::default().snapshot(),
+            remote_segment,
+            indexes: RemoteSegmentIndexes { is_dense: true, ..RemoteSegmentIndexes::default() },
+            buffer: Vec::new(),
             crc: Crc32c::default(),
-            notes_bytes: None,
+            indexes_bytes: None,
         }
     }
 
     /// Copies up to `until`, continuing in the `following` segments.
-    pub(crate) fn up_to(self, until: Offset, following: VecDeque<Old>) -> Self {
-        Self { until, following, ..self }
+    pub(crate) fn up_to(self, copy_end: Offset, following: VecDeque<SourceSegment>) -> Self {
+        Self { copy_end, following, ..self }
     }
 
     /// It is one of a log, which goes on with its files.
-    pub(crate) fn of_log(self, known: Known, look: Look) -> Self {
-        Self { known: Some(known), look, ..self }
+    pub(crate) fn with_state_files(
+        self,
+        state_files: StateFiles,
+        swap_snapshot: SwapSnapshot,
+    ) -> Self {
+        Self { state_files: Some(state_files), swap_snapshot, ..self }
     }
 
     /// Who had written up to its end is known, as in a snapshot, and what was aborted of its records.
-    pub(crate) fn with_notes(mut self, producers: &[u8], aborted: Vec<AbortedEntry>) -> Self {
-        self.notes.producers = producers.to_vec();
-        self.notes.aborted = aborted;
+    pub(crate) fn with_state(mut self, producers: &[u8], aborted: Vec<AbortedEntry>) -> Self {
+        self.indexes.producers = producers.to_vec();
+        self.indexes.txn_index = aborted;
         self
     }
 
     /// The first offset that is copied.
     pub fn base(&self) -> Offset {
-        self.copy.base
+        self.remote_segment.base
     }
 
     /// Bytes of the segment on disk: the object is about as large.
@@ -135,21 +139,21 @@ impl CopyJob {
     ///
     /// # Panics
     /// When `len` is 0.
-    pub fn part(&mut self, len: usize) -> Result<Option<Bytes>, ReadError> {
+    pub fn next_part(&mut self, len: usize) -> Result<Option<Bytes>, ReadError> {
         assert!(len > 0, "a part has bytes");
-        while self.ready.len() < len && self.notes_bytes.is_none() {
-            let read = self.read(len);
-            if read.is_err() {
+        while self.buffer.len() < len && self.indexes_bytes.is_none() {
+            let result = self.fill_buffer(len);
+            if result.is_err() {
                 // A log that was cut is not damaged.
-                self.look.check(&self.path)?;
+                self.swap_snapshot.check(&self.path)?;
             }
-            read?;
+            result?;
         }
-        if self.ready.is_empty() {
+        if self.buffer.is_empty() {
             return Ok(None);
         }
-        let rest = self.ready.split_off(len.min(self.ready.len()));
-        let part = std::mem::replace(&mut self.ready, rest);
+        let remainder = self.buffer.split_off(len.min(self.buffer.len()));
+        let part = std::mem::replace(&mut self.buffer, remainder);
         self.crc.update(&part);
         Ok(Some(part.into()))
     }
@@ -158,16 +162,16 @@ impl CopyJob {
     ///
     /// # Panics
     /// Before all parts were given.
-    pub fn stored(&self, epoch: LeaderEpoch, id: ObjectId) -> Stored {
-        let notes_bytes = self.notes_bytes.filter(|_| self.ready.is_empty());
-        Stored {
-            base: self.copy.base,
-            end: self.copy.end,
+    pub fn manifest_entry(&self, epoch: LeaderEpoch, id: ObjectId) -> RemoteSegment {
+        let indexes_bytes = self.indexes_bytes.filter(|_| self.buffer.is_empty());
+        RemoteSegment {
+            base: self.remote_segment.base,
+            end: self.remote_segment.end,
             epoch,
             id,
-            newest_ms: self.copy.facts().newest_ms,
-            log_bytes: self.copy.size,
-            notes_bytes: notes_bytes.expect("all parts were given"),
+            newest_ms: self.remote_segment.summary().newest_ms,
+            log_bytes: self.remote_segment.size,
+            index_bytes: indexes_bytes.expect("all parts were given"),
             crc: self.crc.get(),
         }
     }
@@ -181,125 +185,147 @@ impl CopyJob {
                 .open(&self.path, OpenMode::Read)
                 .map_err(|error| ReadError::io(&self.path, error))?,
         };
-        if let Some(Known { aborted, snapshot }) = self.known.take() {
-            self.notes.aborted = self.aborted(&aborted)?;
-            self.notes.producers = self.producers(&snapshot);
+        if let Some(StateFiles { txn_indexes, snapshot }) = self.state_files.take() {
+            self.indexes.txn_index = self.read_aborted(&txn_indexes)?;
+            self.indexes.producers = self.read_snapshot(&snapshot);
         } else if self.file.is_some() {
             return Ok(file);
         }
-        self.look.check(&self.path)?;
+        self.swap_snapshot.check(&self.path)?;
         self.file = Some(Arc::clone(&file));
         Ok(file)
     }
 
     /// Reads on until `len` bytes are ready, or all.
-    fn read(&mut self, len: usize) -> Result<(), ReadError> {
+    fn fill_buffer(&mut self, len: usize) -> Result<(), ReadError> {
         let file = self.open()?;
-        let left = usize::try_from(self.size - self.next.0).unwrap_or(usize::MAX);
+        let remaining = usize::try_from(self.size - self.cursor.0).unwrap_or(usize::MAX);
         // The last batch reaches beyond a part, and notes follow the last one: if it had to grow for that, all of it would
         // be in memory twice.
-        let beyond = BEYOND_MAX.min(left / 64 + 1024);
-        let room =
-            len.saturating_add(BEYOND_MAX).min(left.saturating_add(self.ready.len() + beyond));
-        self.ready.reserve_exact(room.saturating_sub(self.ready.len()));
-        let (position, from) = self.next;
-        let mut scan = Scan::new(&*file, position, self.size, from..self.end, Depth::Checksums);
-        while self.ready.len() < len {
-            let at = scan.position();
+        let overshoot = OVERSHOOT_MAX.min(remaining / 64 + 1024);
+        let capacity = len
+            .saturating_add(OVERSHOOT_MAX)
+            .min(remaining.saturating_add(self.buffer.len() + overshoot));
+        self.buffer.reserve_exact(capacity.saturating_sub(self.buffer.len()));
+        let (position, from) = self.cursor;
+        let mut scan =
+            Scan::new(&*file, position, self.size, from..self.segment_end, ScanDepth::Checksums);
+        while self.buffer.len() < len {
+            let batch_position = scan.position();
             match scan.step().map_err(|error| ReadError::io(&self.path, error))? {
-                Ok(seen) if seen.header.next_offset() <= self.copy.base => {}
-                Ok(seen) if seen.header.base_offset >= self.until => return self.note(),
-                Ok(seen) => {
-                    self.check(at, &seen.header)?;
-                    let batch = scan.last();
-                    self.ready.reserve_exact(batch.len());
-                    self.ready.extend_from_slice(batch);
-                    self.notes.is_dense &= seen.header.base_offset == self.copy.end;
-                    self.copy.take(&seen.header, INDEX_INTERVAL);
+                Ok(scanned) if scanned.header.next_offset() <= self.remote_segment.base => {}
+                Ok(scanned) if scanned.header.base_offset >= self.copy_end => {
+                    return self.append_indexes();
                 }
-                Err(Ending::End) if self.copy.end == self.end => {
-                    let Some(next) = self.following.pop_front() else { return self.note() };
+                Ok(scanned) => {
+                    self.check_header(batch_position, &scanned.header)?;
+                    let batch = scan.last_batch();
+                    self.buffer.reserve_exact(batch.len());
+                    self.buffer.extend_from_slice(batch);
+                    self.indexes.is_dense &= scanned.header.base_offset == self.remote_segment.end;
+                    self.remote_segment.record_batch(&scanned.header, INDEX_INTERVAL);
+                }
+                Err(ScanEnd::Eof) if self.remote_segment.end == self.segment_end => {
+                    let Some(next) = self.following.pop_front() else {
+                        return self.append_indexes();
+                    };
                     self.path.pop();
                     self.path = name::file(&self.path, next.base, name::LOG);
-                    (self.file, self.size, self.next, self.end) =
+                    (self.file, self.size, self.cursor, self.segment_end) =
                         (None, next.size, (0, next.base), next.end);
                     return Ok(());
                 }
-                Err(Ending::End) => {
-                    let problem = format!("ends at offset {}, not {}", self.copy.end, self.end);
-                    return Err(self.corrupt(at, problem));
+                Err(ScanEnd::Eof) => {
+                    let problem = format!(
+                        "ends at offset {}, not {}",
+                        self.remote_segment.end, self.segment_end
+                    );
+                    return Err(self.corrupt(batch_position, problem));
                 }
-                Err(Ending::Bad(problem)) => return Err(self.corrupt(at, problem)),
+                Err(ScanEnd::Invalid(problem)) => return Err(self.corrupt(batch_position, problem)),
             }
         }
-        self.next = (scan.position(), scan.next_offset());
+        self.cursor = (scan.position(), scan.next_offset());
         Ok(())
     }
 
     /// A batch's checksum covers neither its offset nor its epoch.
-    fn check(&self, at: u64, header: &Header) -> Result<(), ReadError> {
+    fn check_header(&self, batch_position: u64, header: &Header) -> Result<(), ReadError> {
         let from = header.base_offset;
-        if from < self.copy.end {
-            let problem = format!("offset {from}, expected {} or later", self.copy.end);
-            return Err(self.corrupt(at, problem));
+        if from < self.remote_segment.end {
+            let problem = format!("offset {from}, expected {} or later", self.remote_segment.end);
+            return Err(self.corrupt(batch_position, problem));
         }
         match self.epochs.epoch_of(from) {
             Some(LeaderEpoch(epoch)) if epoch != header.leader_epoch => {
                 let problem = format!("leader epoch {} (expected {epoch})", header.leader_epoch);
-                Err(self.corrupt(at, problem))
+                Err(self.corrupt(batch_position, problem))
             }
             Some(_) | None => Ok(()),
         }
     }
 
     /// All batches are ready: the notes follow.
-    fn note(&mut self) -> Result<(), ReadError> {
+    fn append_indexes(&mut self) -> Result<(), ReadError> {
         // Compaction may have removed the batch with which the object has to end.
-        if self.copy.end != self.until {
-            let count = i32::try_from(self.until - self.copy.end).ok().filter(|count| *count > 0);
+        if self.remote_segment.end != self.copy_end {
+            let count = i32::try_from(self.copy_end - self.remote_segment.end)
+                .ok()
+                .filter(|count| *count > 0);
             let count = count.ok_or_else(|| {
-                self.corrupt(0, format!("no batch ends at offset {}", self.until))
+                self.corrupt(0, format!("no batch ends at offset {}", self.copy_end))
             })?;
-            let epoch = self.epochs.epoch_of(self.copy.end).map_or(-1, |epoch| epoch.0);
-            let gap = thin::gap(self.copy.end, count, epoch);
-            self.copy.take(&Header::parse(&gap).expect("it was just built"), INDEX_INTERVAL);
-            self.ready.extend(gap);
+            let epoch = self.epochs.epoch_of(self.remote_segment.end).map_or(-1, |epoch| epoch.0);
+            let gap = filter::gap_batch(self.remote_segment.end, count, epoch);
+            self.remote_segment
+                .record_batch(&Header::parse(&gap).expect("it was just built"), INDEX_INTERVAL);
+            self.buffer.extend(gap);
         }
-        self.copy.index_time();
-        let (disk, nowhere) = (&*self.disk, Path::new(""));
-        let failed = |error| ReadError::io(&self.path, error);
-        self.notes.offsets = self.copy.offsets.view(true).all(disk, nowhere).map_err(failed)?;
-        self.notes.times = self.copy.times.view(true).all(disk, nowhere).map_err(failed)?;
-        let notes = self.notes.encode();
-        self.notes_bytes = Some(u32::try_from(notes.len()).expect("notes are small"));
-        self.ready.reserve_exact(notes.len());
-        self.ready.extend(notes);
+        self.remote_segment.update_time_index();
+        let (disk, no_path) = (&*self.disk, Path::new(""));
+        let read_error = |error| ReadError::io(&self.path, error);
+        self.indexes.offset_index = self
+            .remote_segment
+            .offset_index
+            .view(true)
+            .read_entries(disk, no_path)
+            .map_err(read_error)?;
+        self.indexes.time_index = self
+            .remote_segment
+            .time_index
+            .view(true)
+            .read_entries(disk, no_path)
+            .map_err(read_error)?;
+        let encoded = self.indexes.encode();
+        self.indexes_bytes = Some(u32::try_from(encoded.len()).expect("notes are small"));
+        self.buffer.reserve_exact(encoded.len());
+        self.buffer.extend(encoded);
         Ok(())
     }
 
     /// The aborted transactions with records in here. All of them have ended: else this would not be copied yet.
-    fn aborted(
+    fn read_aborted(
         &self,
-        indexes: &[(PathBuf, EntriesView<AbortedEntry>)],
+        indexes: &[(PathBuf, IndexView<AbortedEntry>)],
     ) -> Result<Vec<AbortedEntry>, ReadError> {
-        let mut found = Vec::new();
+        let mut aborted = Vec::new();
         for (path, view) in indexes {
             let entries =
-                view.all(&*self.disk, path).map_err(|error| ReadError::io(path, error))?;
+                view.read_entries(&*self.disk, path).map_err(|error| ReadError::io(path, error))?;
             let overlaps = |entry: &&AbortedEntry| {
-                entry.first_offset < self.until && entry.last_offset >= self.copy.base
+                entry.first_offset < self.copy_end && entry.last_offset >= self.remote_segment.base
             };
-            found.extend(entries.iter().filter(overlaps));
+            aborted.extend(entries.iter().filter(overlaps));
             // Later markers end later transactions.
-            if entries.last().is_some_and(|last| last.last_stable_offset >= self.until) {
+            if entries.last().is_some_and(|last| last.last_stable_offset >= self.copy_end) {
                 break;
             }
         }
-        Ok(found)
+        Ok(aborted)
     }
 
     /// Without a good snapshot nobody is known, as after its loss on disk.
-    fn producers(&self, path: &Path) -> Vec<u8> {
+    fn read_snapshot(&self, path: &Path) -> Vec<u8> {
         let bytes = self.disk.read(path).unwrap_or_default();
         if snapshot::decode(&bytes, 0).is_ok() { bytes } else { Vec::new() }
     }

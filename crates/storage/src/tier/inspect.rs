@@ -2,67 +2,76 @@
 
 use bytes::{Buf, BytesMut};
 use engine::log::Epochs;
-use engine::tier::{ObjectName, Stored};
+use engine::tier::{ObjectName, RemoteSegment};
 use wire::record::batch::Crc32c;
 use wire::record::{Batch, Header};
 
-use super::notes::Notes;
-use crate::segment::largest_timestamp;
+use super::indexes::RemoteSegmentIndexes;
+use crate::segment::searchable_max_timestamp;
 
 /// The most that is held at once: a batch, or the notes. What has more is damaged.
-const HELD_BYTES_MAX: usize = 160 << 20;
+const BUFFER_BYTES_MAX: usize = 160 << 20;
 
 /// What the parts of an object have shown so far.
-pub struct Inspection {
-    found: Stored,
+pub struct SegmentInspector {
+    entry: RemoteSegment,
     epochs: Epochs,
     /// No whole batch yet, or the notes.
-    rest: BytesMut,
+    buffer: BytesMut,
     crc: Crc32c,
 }
 
-impl Inspection {
+impl SegmentInspector {
     /// Begins with the object of this name, of a log with these epochs.
     pub fn new(name: &ObjectName, epochs: Epochs) -> Self {
         let ObjectName { base, epoch, id, .. } = *name;
-        let (end, newest_ms, log_bytes, notes_bytes, crc) = (base, -1, 0, 0, 0);
-        let found = Stored { base, end, epoch, id, newest_ms, log_bytes, notes_bytes, crc };
-        Self { found, epochs, rest: BytesMut::new(), crc: Crc32c::default() }
+        let (end, newest_ms, log_bytes, indexes_bytes, crc) = (base, -1, 0, 0, 0);
+        let entry = RemoteSegment {
+            base,
+            end,
+            epoch,
+            id,
+            newest_ms,
+            log_bytes,
+            index_bytes: indexes_bytes,
+            crc,
+        };
+        Self { entry, epochs, buffer: BytesMut::new(), crc: Crc32c::default() }
     }
 
     /// Takes the next part; says whether the object may still be a whole segment.
-    pub fn take(&mut self, part: &[u8]) -> bool {
+    pub fn feed(&mut self, part: &[u8]) -> bool {
         self.crc.update(part);
-        self.rest.extend_from_slice(part);
-        while let Ok(batch) = Batch::parse(&self.rest)
+        self.buffer.extend_from_slice(part);
+        while let Ok(batch) = Batch::parse(&self.buffer)
             && batch.verify().is_ok()
         {
             let header = *batch.header();
-            if !self.follows(&header) {
+            if !self.is_valid_next(&header) {
                 return false;
             }
-            self.found.end = header.next_offset();
-            self.found.newest_ms = self.found.newest_ms.max(largest_timestamp(&header));
-            self.found.log_bytes += header.size as u64;
-            self.rest.advance(header.size);
+            self.entry.end = header.next_offset();
+            self.entry.newest_ms = self.entry.newest_ms.max(searchable_max_timestamp(&header));
+            self.entry.log_bytes += header.size as u64;
+            self.buffer.advance(header.size);
         }
-        self.rest.len() <= HELD_BYTES_MAX
+        self.buffer.len() <= BUFFER_BYTES_MAX
     }
 
     /// What a manifest says of the segment, if all parts were taken and it is whole.
-    pub fn stored(self) -> Option<Stored> {
-        let Self { found, rest, crc, .. } = self;
-        let is_whole = found.base < found.end && Notes::decode(&rest).is_ok();
-        let notes_bytes = u32::try_from(rest.len()).ok().filter(|_| is_whole)?;
+    pub fn finish(self) -> Option<RemoteSegment> {
+        let Self { entry, buffer, crc, .. } = self;
+        let is_complete = entry.base < entry.end && RemoteSegmentIndexes::decode(&buffer).is_ok();
+        let indexes_bytes = u32::try_from(buffer.len()).ok().filter(|_| is_complete)?;
         // Without a record that has a time, it counts when the segment was copied.
-        let newest_ms = if found.newest_ms >= 0 { found.newest_ms } else { found.id.made_ms() };
-        Some(Stored { newest_ms, notes_bytes, crc: crc.get(), ..found })
+        let newest_ms = if entry.newest_ms >= 0 { entry.newest_ms } else { entry.id.created_ms() };
+        Some(RemoteSegment { newest_ms, index_bytes: indexes_bytes, crc: crc.get(), ..entry })
     }
 
     /// A batch's checksum covers neither its offset nor its epoch.
-    fn follows(&self, header: &Header) -> bool {
+    fn is_valid_next(&self, header: &Header) -> bool {
         let epoch = self.epochs.epoch_of(header.base_offset);
-        header.base_offset >= self.found.end
+        header.base_offset >= self.entry.end
             && epoch.is_none_or(|epoch| epoch.0 == header.leader_epoch)
     }
 }

@@ -16,13 +16,13 @@
 
 mod compact;
 mod copy;
+mod indexes;
 mod inspect;
-mod notes;
 mod read;
 
-pub use compact::BucketPass;
-pub(crate) use compact::KINDS;
+pub(crate) use compact::EXTENSIONS;
+pub use compact::RemoteCompaction;
 pub use copy::CopyJob;
-pub(crate) use copy::Known;
-pub use inspect::Inspection;
-pub use read::{BucketSegment, ReadBucket};
+pub(crate) use copy::StateFiles;
+pub use inspect::SegmentInspector;
+pub use read::{ReadRemote, RemoteSegmentReader};

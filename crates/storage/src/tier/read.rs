@@ -9,65 +9,65 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use engine::Offset;
-use engine::log::compact::Aborted;
+use engine::log::compact::AbortedRange;
 use engine::log::{Epochs, Producers};
-use engine::tier::Stored;
+use engine::tier::RemoteSegment;
 use wire::record::Batches;
-use world::buffers::Buffers;
+use world::buffers::BufferPool;
 
-use super::notes::Notes;
+use super::indexes::RemoteSegmentIndexes;
 use crate::error::ReadError;
-use crate::job::{AbortedTransaction, TimestampFound};
+use crate::job::{AbortedTransaction, TimestampAndOffset};
 use crate::partition_log::ReadRequest;
-use crate::segment::fetch::{Origin, Place, Source};
+use crate::segment::fetch::{Backend, BatchPosition, SegmentReader};
 use crate::segment::index::{AbortedEntry, OffsetEntry, TimeEntry, floor};
-use crate::segment::search::{Wanted, newest};
+use crate::segment::search::{TimestampTarget, max_timestamp_record};
 
 /// Gives bytes of an object from a position on: as many as are there at once, at least one; else
 /// [`io::ErrorKind::WouldBlock`]. So many bytes are needed: they have to be there at the same time, a batch at most.
-pub type ReadBucket<'a> = dyn Fn(u64, usize) -> io::Result<Bytes> + 'a;
+pub type ReadRemote<'a> = dyn Fn(u64, usize) -> io::Result<Bytes> + 'a;
 
 /// How far one look for the newest record goes.
-const LOOK_BYTES: usize = 1 << 20;
+const SCAN_STEP_BYTES: usize = 1 << 20;
 
 /// A segment in the bucket, and what is noted of it.
-pub struct BucketSegment {
-    stored: Stored,
-    notes: Notes,
+pub struct RemoteSegmentReader {
+    metadata: RemoteSegment,
+    indexes: RemoteSegmentIndexes,
     epochs: Epochs,
     /// What it is called, for people.
     path: PathBuf,
-    buffers: Arc<Buffers>,
+    buffers: Arc<BufferPool>,
 }
 
-impl BucketSegment {
+impl RemoteSegmentReader {
     pub(crate) fn new(
-        stored: Stored,
-        notes: &[u8],
+        metadata: RemoteSegment,
+        indexes: &[u8],
         epochs: &Epochs,
-        buffers: Arc<Buffers>,
+        buffers: Arc<BufferPool>,
     ) -> Result<Self, ReadError> {
         // A log may have had thousands of leaders, and as many of its segments may be in memory.
-        let epochs = epochs.within(stored.base..stored.end);
-        let path = PathBuf::from(stored.name().to_string());
-        match Notes::decode(notes) {
-            Ok(notes) => Ok(Self { stored, notes, epochs, path, buffers }),
-            Err(problem) => Err(ReadError::Corrupt { path, position: stored.log_bytes, problem }),
+        let epochs = epochs.within(metadata.base..metadata.end);
+        let path = PathBuf::from(metadata.name().to_string());
+        match RemoteSegmentIndexes::decode(indexes) {
+            Ok(indexes) => Ok(Self { metadata, indexes, epochs, path, buffers }),
+            Err(problem) => Err(ReadError::Corrupt { path, position: metadata.log_bytes, problem }),
         }
     }
 
     /// What the manifest says of it.
-    pub fn stored(&self) -> &Stored {
-        &self.stored
+    pub fn metadata(&self) -> &RemoteSegment {
+        &self.metadata
     }
 
     /// Bytes of memory that the notes take, about.
-    pub fn notes_bytes(&self) -> usize {
-        let notes = &self.notes;
-        size_of_val(&*notes.offsets)
-            + size_of_val(&*notes.times)
-            + size_of_val(&*notes.aborted)
-            + notes.producers.len()
+    pub fn indexes_bytes(&self) -> usize {
+        let indexes = &self.indexes;
+        size_of_val(&*indexes.offset_index)
+            + size_of_val(&*indexes.time_index)
+            + size_of_val(&*indexes.txn_index)
+            + indexes.producers.len()
     }
 
     /// Whole batches, each verified, as [`crate::FileRead`] gives them; `None` if the segment has nothing at the wanted offset or
@@ -78,9 +78,9 @@ impl BucketSegment {
     pub fn fetch(
         &self,
         request: &ReadRequest,
-        read: &ReadBucket<'_>,
+        read: &ReadRemote<'_>,
     ) -> Result<Option<Vec<Bytes>>, ReadError> {
-        self.source(read).fetch(self.place(request.from), request)
+        self.reader(read).fetch(self.locate(request.from), request)
     }
 
     /// The first record with this timestamp or a later one, at `from` or behind it.
@@ -91,13 +91,15 @@ impl BucketSegment {
         &self,
         timestamp: i64,
         from: Offset,
-        read: &ReadBucket<'_>,
-    ) -> Result<Option<TimestampFound>, ReadError> {
-        let before: Option<TimeEntry> = floor(&self.notes.times, timestamp.saturating_sub(1));
-        let early = before.map_or(0, |entry| i64::from(entry.offset));
-        let begin = from.max(self.stored.base + early);
-        let place = |offset| Ok(self.place(offset));
-        self.source(read).walk(begin, place, |batch| Wanted { timestamp, from }.find(batch))
+        read: &ReadRemote<'_>,
+    ) -> Result<Option<TimestampAndOffset>, ReadError> {
+        let floor_entry: Option<TimeEntry> =
+            floor(&self.indexes.time_index, timestamp.saturating_sub(1));
+        let relative_start = floor_entry.map_or(0, |entry| i64::from(entry.offset));
+        let start = from.max(self.metadata.base + relative_start);
+        let locate = |offset| Ok(self.locate(offset));
+        self.reader(read)
+            .find_batch(start, locate, |batch| TimestampTarget { timestamp, from }.find(batch))
     }
 
     /// The newest record at `from` or behind it, as far as one look goes, and where to look on; `None` once it is
@@ -106,81 +108,83 @@ impl BucketSegment {
     ///
     /// # Errors
     /// As [`ReadError`] says.
-    pub fn newest(
+    pub fn scan_max_timestamp(
         &self,
-        at: Option<Offset>,
+        resume_at: Option<Offset>,
         from: Offset,
-        read: &ReadBucket<'_>,
-    ) -> Result<(Option<TimestampFound>, Option<Offset>), ReadError> {
-        let noted = self.notes.times.last().map(|it| self.stored.base + Offset::from(it.offset));
-        if noted.is_none() && !self.notes.offsets.is_empty() {
+        read: &ReadRemote<'_>,
+    ) -> Result<(Option<TimestampAndOffset>, Option<Offset>), ReadError> {
+        let indexed_offset =
+            self.indexes.time_index.last().map(|it| self.metadata.base + Offset::from(it.offset));
+        if indexed_offset.is_none() && !self.indexes.offset_index.is_empty() {
             // No record has a timestamp.
             return Ok((None, None));
         }
-        let begin = at.or(noted).unwrap_or(from).max(from);
-        let (limit, max_bytes) = (Offset::MAX, LOOK_BYTES);
-        let request = ReadRequest { from: begin, limit, max_bytes, at_least_one: true };
-        let pieces = self.fetch(&request, read)?.unwrap_or_default();
-        let (mut found, mut end) = (None, self.stored.end);
-        for batch in pieces.iter().flat_map(|piece| Batches::new(piece)) {
+        let start = resume_at.or(indexed_offset).unwrap_or(from).max(from);
+        let (limit, max_bytes) = (Offset::MAX, SCAN_STEP_BYTES);
+        let request = ReadRequest { from: start, limit, max_bytes, at_least_one: true };
+        let chunks = self.fetch(&request, read)?.unwrap_or_default();
+        let (mut latest, mut end) = (None, self.metadata.end);
+        for batch in chunks.iter().flat_map(|chunk| Batches::new(chunk)) {
             let batch = batch.expect("a fetch gives whole batches");
-            found = TimestampFound::newer(found, newest(&batch, from));
+            latest = TimestampAndOffset::latest_of(latest, max_timestamp_record(&batch, from));
             end = batch.header().next_offset();
         }
-        let is_it = found.is_some_and(|it| it.timestamp >= self.stored.newest_ms);
-        let next = if at.is_some() { end } else { from };
-        Ok((found, (!is_it && next < self.stored.end).then_some(next)))
+        let is_max = latest.is_some_and(|it| it.timestamp >= self.metadata.newest_ms);
+        let next = if resume_at.is_some() { end } else { from };
+        Ok((latest, (!is_max && next < self.metadata.end).then_some(next)))
     }
 
     /// Aborted transactions that a read of `from..to` must name, as far as it is within this segment.
     pub fn aborted(&self, from: Offset, to: Offset) -> Vec<AbortedTransaction> {
         let overlaps = |entry: &&AbortedEntry| entry.last_offset >= from && entry.first_offset < to;
-        let found = self.notes.aborted.iter().filter(overlaps);
-        let told = |entry: &AbortedEntry| AbortedTransaction {
+        let entries = self.indexes.txn_index.iter().filter(overlaps);
+        let to_transaction = |entry: &AbortedEntry| AbortedTransaction {
             producer_id: entry.producer_id,
             first_offset: entry.first_offset,
             last_offset: entry.last_offset,
         };
-        found.map(told).collect()
+        entries.map(to_transaction).collect()
     }
 
     /// All transactions with records in here that were aborted.
-    pub(crate) fn all_aborted(&self) -> impl Iterator<Item = Aborted> {
-        self.aborted_entries().iter().map(|entry| Aborted {
+    pub(crate) fn all_aborted(&self) -> impl Iterator<Item = AbortedRange> {
+        self.aborted_entries().iter().map(|entry| AbortedRange {
             producer_id: entry.producer_id,
-            first: entry.first_offset,
-            last: entry.last_offset,
+            first_offset: entry.first_offset,
+            last_offset: entry.last_offset,
         })
     }
 
     /// [`Self::all_aborted`], as on disk.
     pub(crate) fn aborted_entries(&self) -> &[AbortedEntry] {
-        &self.notes.aborted
+        &self.indexes.txn_index
     }
 
     /// [`Self::producers`], as on disk.
-    pub(crate) fn producers_bytes(&self) -> &[u8] {
-        &self.notes.producers
+    pub(crate) fn producer_snapshot(&self) -> &[u8] {
+        &self.indexes.producers
     }
 
     /// Who had written when the segment ended, as far as that is known.
     pub fn producers(&self, now_ms: i64) -> Producers {
-        self.notes.producers(now_ms)
+        self.indexes.producers(now_ms)
     }
 
-    fn place(&self, offset: Offset) -> Place {
-        let entry: Option<OffsetEntry> = floor(&self.notes.offsets, offset - self.stored.base);
-        Place::of(entry, self.stored.base)
+    fn locate(&self, offset: Offset) -> BatchPosition {
+        let entry: Option<OffsetEntry> =
+            floor(&self.indexes.offset_index, offset - self.metadata.base);
+        BatchPosition::from_index_entry(entry, self.metadata.base)
     }
 
-    fn source<'a>(&'a self, read: &'a ReadBucket<'a>) -> Source<'a> {
-        Source {
-            origin: Origin::Bucket(read, &self.notes.offsets),
+    fn reader<'a>(&'a self, read: &'a ReadRemote<'a>) -> SegmentReader<'a> {
+        SegmentReader {
+            backend: Backend::Remote(read, &self.indexes.offset_index),
             path: &self.path,
-            end: self.stored.log_bytes,
-            base: self.stored.base,
-            end_offset: self.stored.end,
-            is_dense: self.notes.is_dense,
+            size: self.metadata.log_bytes,
+            base: self.metadata.base,
+            end_offset: self.metadata.end,
+            is_dense: self.indexes.is_dense,
             epochs: &self.epochs,
             buffers: &self.buffers,
             cache: None,

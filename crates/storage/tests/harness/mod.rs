@@ -19,11 +19,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use engine::log::LogConfig;
 use engine::log::admit::Origin;
-use engine::tier::Tier;
+use engine::tier::ManifestPointer;
 use engine::{LeaderEpoch, Now, Offset, TopicPartition};
 use storage::{
-    Admitted, AppendError, FlushJob, LogDir, OpenError, PartitionLog, Read, ReadError, ReadRequest,
-    Recovered,
+    AppendError, AppendInfo, FlushJob, LogDir, OpenError, PartitionLog, ReadError, ReadRequest,
+    ReadSource, RecoveryReport,
 };
 use wire::record::{BatchBuilder, Batches, Codec, Limits, NewRecord};
 use world::real::RealDisk;
@@ -37,7 +37,7 @@ pub fn now() -> Now {
 }
 
 /// Small segments and a dense index, so that little data shows all.
-pub fn small() -> LogConfig {
+pub fn small_config() -> LogConfig {
     LogConfig {
         segment_bytes: 2048,
         index_interval_bytes: 200,
@@ -46,7 +46,7 @@ pub fn small() -> LogConfig {
     }
 }
 
-pub struct House {
+pub struct LogFixture {
     pub disk: Arc<dyn Disk>,
     pub root: PathBuf,
     pub config: Arc<LogConfig>,
@@ -54,7 +54,7 @@ pub struct House {
     pub log: PartitionLog,
     pub epoch: i32,
     /// What the quorum says of the bucket.
-    pub tier: Option<Tier>,
+    pub tier: Option<ManifestPointer>,
     _temp: Option<tempfile::TempDir>,
 }
 
@@ -62,61 +62,61 @@ pub fn partition() -> TopicPartition {
     TopicPartition::new("orders", 0)
 }
 
-impl House {
+impl LogFixture {
     pub fn new(config: LogConfig) -> Self {
         let temp = tempfile::tempdir().unwrap();
         let disk: Arc<dyn Disk> =
             Arc::new(RealDisk::new(PathBuf::from("/proc/sys/kernel/random/boot_id")));
         let root = temp.path().join("data");
-        let mut house = Self::on(disk, root, config);
-        house._temp = Some(temp);
-        house
+        let mut fixture = Self::on_disk(disk, root, config);
+        fixture._temp = Some(temp);
+        fixture
     }
 
-    pub fn on(disk: Arc<dyn Disk>, root: PathBuf, config: LogConfig) -> Self {
+    pub fn on_disk(disk: Arc<dyn Disk>, root: PathBuf, config: LogConfig) -> Self {
         let config = Arc::new(config);
         let dir = LogDir::open(disk.clone(), &root).unwrap();
         let (log, _) = dir.load(&partition(), TOPIC_ID, config.clone(), None, NOW_MS).unwrap();
-        dir.trust();
+        dir.record_boot_id();
         Self { disk, root, config, dir, log, epoch: 0, tier: None, _temp: None }
     }
 
-    pub fn folder(&self) -> PathBuf {
+    pub fn partition_dir(&self) -> PathBuf {
         self.root.join("orders-0")
     }
 
-    pub fn batch(values: &[&str], at_ms: i64) -> BatchBuilder {
+    pub fn batch(values: &[&str], timestamp: i64) -> BatchBuilder {
         let mut builder = BatchBuilder::new(Codec::None);
         for value in values {
-            builder.push(&NewRecord::new("key", value.to_string(), at_ms));
+            builder.push(&NewRecord::new("key", value.to_string(), timestamp));
         }
         builder
     }
 
-    pub fn admit(&mut self, builder: &BatchBuilder) -> Result<Admitted, AppendError> {
+    pub fn admit(&mut self, builder: &BatchBuilder) -> Result<AppendInfo, AppendError> {
         self.log.admit(builder.finish(), Origin::Client, LeaderEpoch(self.epoch), now())
     }
 
     /// Admits and writes; the watermark follows.
-    pub fn append(&mut self, builder: &BatchBuilder) -> Admitted {
-        let admitted = self.admit(builder).unwrap();
+    pub fn append(&mut self, builder: &BatchBuilder) -> AppendInfo {
+        let info = self.admit(builder).unwrap();
         self.log.write(now()).unwrap();
         self.log.advance_high_watermark(self.log.state().end());
-        admitted
+        info
     }
 
     pub fn flush(&mut self) {
         if let Some(mut job) = self.log.flush_job() {
-            let ticket = job.run().unwrap();
-            self.log.flushed(ticket);
+            let receipt = job.run().unwrap();
+            self.log.complete_flush(receipt);
         }
         self.checkpoint();
     }
 
-    pub fn flush_together(&mut self) {
+    pub fn flush_batched(&mut self) {
         let mut jobs: Vec<FlushJob> = self.log.flush_job().into_iter().collect();
-        for ticket in FlushJob::run_all(&mut jobs, &self.root).unwrap() {
-            self.log.flushed(ticket);
+        for receipt in FlushJob::run_all(&mut jobs, &self.root).unwrap() {
+            self.log.complete_flush(receipt);
         }
         self.checkpoint();
     }
@@ -126,20 +126,20 @@ impl House {
     }
 
     /// The process is gone without a word; the machine stays up.
-    pub fn kill(self) -> Result<(Self, Recovered), OpenError> {
+    pub fn kill(self) -> Result<(Self, RecoveryReport), OpenError> {
         let Self { disk, root, config, dir, log, epoch, tier, _temp } = self;
         drop((dir, log));
         Self::reopen(disk, root, config, (epoch, tier), _temp)
     }
 
     /// The process is gone; the next one finds `disk`.
-    pub fn restart_on(self, disk: Arc<dyn Disk>) -> Result<(Self, Recovered), OpenError> {
+    pub fn restart_on(self, disk: Arc<dyn Disk>) -> Result<(Self, RecoveryReport), OpenError> {
         let Self { root, config, dir, log, epoch, tier, _temp, .. } = self;
         drop((dir, log));
         Self::reopen(disk, root, config, (epoch, tier), _temp)
     }
 
-    pub fn close(self) -> (Self, Recovered) {
+    pub fn close(self) -> (Self, RecoveryReport) {
         let Self { disk, root, config, dir, log, epoch, tier, _temp } = self;
         let checkpoint = log.close().run().unwrap();
         dir.close(&[checkpoint]).unwrap();
@@ -150,20 +150,20 @@ impl House {
         disk: Arc<dyn Disk>,
         root: PathBuf,
         config: Arc<LogConfig>,
-        (epoch, tier): (i32, Option<Tier>),
+        (epoch, tier): (i32, Option<ManifestPointer>),
         temp: Option<tempfile::TempDir>,
-    ) -> Result<(Self, Recovered), OpenError> {
+    ) -> Result<(Self, RecoveryReport), OpenError> {
         let dir = LogDir::open(disk.clone(), &root)?;
-        let (log, recovered) = dir.load(&partition(), TOPIC_ID, config.clone(), tier, NOW_MS)?;
-        dir.trust();
-        Ok((Self { disk, root, config, dir, log, epoch, tier, _temp: temp }, recovered))
+        let (log, report) = dir.load(&partition(), TOPIC_ID, config.clone(), tier, NOW_MS)?;
+        dir.record_boot_id();
+        Ok((Self { disk, root, config, dir, log, epoch, tier, _temp: temp }, report))
     }
 
     /// Copies what the leader has, as a follower does.
-    pub fn follow(&mut self, leader: &mut Self) {
+    pub fn replicate_from(&mut self, leader: &mut Self) {
         while self.log.state().end() < leader.log.state().end() {
-            for piece in leader.read(self.log.state().end(), 300).unwrap() {
-                self.log.admit_replica(&piece, now()).unwrap();
+            for chunk in leader.read(self.log.state().end(), 300).unwrap() {
+                self.log.admit_replica(&chunk, now()).unwrap();
             }
             self.log.write(now()).unwrap();
             self.log.advance_high_watermark(self.log.state().end());
@@ -171,11 +171,11 @@ impl House {
     }
 
     /// Changes the offset of a segment's last batch, which no checksum covers. Gives the batch's position.
-    pub fn rot_last_offset(&self, path: &Path, rot: impl Fn(Offset) -> Offset) -> u64 {
+    pub fn corrupt_last_offset(&self, path: &Path, corrupt: impl Fn(Offset) -> Offset) -> u64 {
         let bytes = self.disk.read(path).unwrap();
         let batches = Batches::new(&bytes).map(|batch| batch.unwrap());
         let last = batches.last().unwrap();
-        let offset = rot(last.header().base_offset);
+        let offset = corrupt(last.header().base_offset);
         let position = (bytes.len() - last.bytes().len()) as u64;
         let file = self.disk.open(path, OpenMode::Write).unwrap();
         file.write_all_at(&[IoSlice::new(&offset.to_be_bytes())], position).unwrap();
@@ -185,69 +185,72 @@ impl House {
     pub fn read(&mut self, from: Offset, max_bytes: usize) -> Result<Vec<Bytes>, ReadError> {
         let limit = self.log.state().end();
         let request = ReadRequest { from, limit, max_bytes, at_least_one: true };
-        let pieces = self.answer(request)?;
+        let chunks = self.run_read(request)?;
         // Who has something from another partition already gets the same, or nothing.
-        let fitting = self.answer(ReadRequest { at_least_one: false, ..request })?;
-        let len = |pieces: &[Bytes]| pieces.iter().map(Bytes::len).sum::<usize>();
-        let is_fitting = len(&pieces) <= max_bytes;
-        assert_eq!(records_of(&fitting), if is_fitting { records_of(&pieces) } else { Vec::new() });
-        Ok(pieces)
+        let within_limit = self.run_read(ReadRequest { at_least_one: false, ..request })?;
+        let len = |chunks: &[Bytes]| chunks.iter().map(Bytes::len).sum::<usize>();
+        let fits = len(&chunks) <= max_bytes;
+        assert_eq!(records_of(&within_limit), if fits { records_of(&chunks) } else { Vec::new() });
+        Ok(chunks)
     }
 
-    fn answer(&mut self, request: ReadRequest) -> Result<Vec<Bytes>, ReadError> {
+    fn run_read(&mut self, request: ReadRequest) -> Result<Vec<Bytes>, ReadError> {
         self.log.read(request).and_then(|read| match read {
-            Read::Memory(pieces) => Ok(pieces),
-            Read::File(job) => match job.try_now() {
+            ReadSource::Memory(chunks) => Ok(chunks),
+            ReadSource::File(job) => match job.try_read() {
                 Err(ReadError::WouldBlock) => job.run(),
                 other => other,
             },
-            Read::Bucket => panic!("offset {} is in the bucket", request.from),
+            ReadSource::Remote => panic!("offset {} is in the bucket", request.from),
         })
     }
 
     /// Offsets and values of all records from `from` on.
     pub fn records(&mut self, from: Offset) -> Vec<(Offset, String)> {
-        let mut all = Vec::new();
-        let mut at = from;
-        while at < self.log.state().end() {
-            let pieces = self.read(at, 300).unwrap();
-            let got = records_of(&pieces);
-            assert!(!got.is_empty(), "a read below the end gives something at {at}");
-            at = got.last().unwrap().0 + 1;
-            all.extend(got.into_iter().filter(|(offset, _)| *offset >= from));
+        let mut records = Vec::new();
+        let mut next_offset = from;
+        while next_offset < self.log.state().end() {
+            let chunks = self.read(next_offset, 300).unwrap();
+            let batch_records = records_of(&chunks);
+            assert!(
+                !batch_records.is_empty(),
+                "a read below the end gives something at {next_offset}"
+            );
+            next_offset = batch_records.last().unwrap().0 + 1;
+            records.extend(batch_records.into_iter().filter(|(offset, _)| *offset >= from));
         }
-        all
+        records
     }
 }
 
-pub fn records_of(pieces: &[Bytes]) -> Vec<(Offset, String)> {
-    let mut all = Vec::new();
-    for piece in pieces {
-        for batch in Batches::new(piece) {
+pub fn records_of(chunks: &[Bytes]) -> Vec<(Offset, String)> {
+    let mut records = Vec::new();
+    for chunk in chunks {
+        for batch in Batches::new(chunk) {
             let batch = batch.unwrap();
             batch.verify().unwrap();
             for record in &batch.records(Limits::default()).unwrap() {
                 let record = record.unwrap();
                 let value = String::from_utf8(record.value.unwrap_or(b"").to_vec()).unwrap();
-                all.push((record.offset, value));
+                records.push((record.offset, value));
             }
         }
     }
-    all
+    records
 }
 
-pub fn filled(config: LogConfig, batches: usize) -> House {
-    let mut house = House::new(config);
+pub fn filled_log(config: LogConfig, batches: usize) -> LogFixture {
+    let mut fixture = LogFixture::new(config);
     for index in 0..batches {
         let sequence = i32::try_from(2 * index).unwrap();
-        let builder = House::batch(&["some value", "other"], NOW_MS).producer(4, 0, sequence);
-        house.append(&builder);
+        let builder = LogFixture::batch(&["some value", "other"], NOW_MS).producer(4, 0, sequence);
+        fixture.append(&builder);
     }
-    house
+    fixture
 }
 
-pub fn last_log(house: &House) -> (PathBuf, u64) {
-    let entries = house.disk.read_dir(&house.folder()).unwrap();
+pub fn last_segment(fixture: &LogFixture) -> (PathBuf, u64) {
+    let entries = fixture.disk.read_dir(&fixture.partition_dir()).unwrap();
     let last = entries.iter().rfind(|entry| entry.name.ends_with(".log")).unwrap();
-    (house.folder().join(&last.name), last.len)
+    (fixture.partition_dir().join(&last.name), last.len)
 }

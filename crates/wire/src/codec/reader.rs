@@ -36,11 +36,11 @@ impl Reader {
     pub fn finish(&self) -> Result<(), DecodeError> {
         match self.rest.len() {
             0 => Ok(()),
-            left => Err(DecodeError::TrailingBytes(left)),
+            remaining => Err(DecodeError::TrailingBytes(remaining)),
         }
     }
 
-    fn need(&self, needed: usize) -> Result<(), DecodeError> {
+    fn ensure_remaining(&self, needed: usize) -> Result<(), DecodeError> {
         let remaining = self.rest.len();
         if needed <= remaining {
             Ok(())
@@ -51,7 +51,7 @@ impl Reader {
 
     /// Takes the next `len` bytes.
     pub fn take(&mut self, len: usize) -> Result<Bytes, DecodeError> {
-        self.need(len)?;
+        self.ensure_remaining(len)?;
         Ok(self.rest.split_to(len))
     }
 
@@ -62,49 +62,49 @@ impl Reader {
 
     /// Reads one byte.
     pub fn i8(&mut self) -> Result<i8, DecodeError> {
-        self.need(1)?;
+        self.ensure_remaining(1)?;
         Ok(self.rest.get_i8())
     }
 
     /// Reads two bytes.
     pub fn i16(&mut self) -> Result<i16, DecodeError> {
-        self.need(2)?;
+        self.ensure_remaining(2)?;
         Ok(self.rest.get_i16())
     }
 
     /// Reads two bytes, unsigned.
     pub fn u16(&mut self) -> Result<u16, DecodeError> {
-        self.need(2)?;
+        self.ensure_remaining(2)?;
         Ok(self.rest.get_u16())
     }
 
     /// Reads four bytes.
     pub fn i32(&mut self) -> Result<i32, DecodeError> {
-        self.need(4)?;
+        self.ensure_remaining(4)?;
         Ok(self.rest.get_i32())
     }
 
     /// Reads four bytes, unsigned.
     pub fn u32(&mut self) -> Result<u32, DecodeError> {
-        self.need(4)?;
+        self.ensure_remaining(4)?;
         Ok(self.rest.get_u32())
     }
 
     /// Reads eight bytes.
     pub fn i64(&mut self) -> Result<i64, DecodeError> {
-        self.need(8)?;
+        self.ensure_remaining(8)?;
         Ok(self.rest.get_i64())
     }
 
     /// Reads eight bytes as a floating-point number.
     pub fn f64(&mut self) -> Result<f64, DecodeError> {
-        self.need(8)?;
+        self.ensure_remaining(8)?;
         Ok(self.rest.get_f64())
     }
 
     /// Reads sixteen bytes.
     pub fn uuid(&mut self) -> Result<Uuid, DecodeError> {
-        self.need(16)?;
+        self.ensure_remaining(16)?;
         let mut id = [0; 16];
         self.rest.copy_to_slice(&mut id);
         Ok(Uuid(id))
@@ -113,13 +113,13 @@ impl Reader {
     /// Reads an unsigned variable-length number: at most 5 bytes and 32 bits.
     pub fn uvarint(&mut self) -> Result<u32, DecodeError> {
         let mut value = 0u32;
-        for at in 0..5 {
+        for index in 0..5 {
             let byte = self.i8()?.cast_unsigned();
             let bits = u32::from(byte & 0x7f);
-            if at == 4 && bits > 0x0f {
+            if index == 4 && bits > 0x0f {
                 return Err(DecodeError::VarintOverflow);
             }
-            value |= bits << (7 * at);
+            value |= bits << (7 * index);
             if byte & 0x80 == 0 {
                 return Ok(value);
             }
@@ -136,13 +136,13 @@ impl Reader {
     /// Reads a zigzag variable-length number: at most 10 bytes.
     pub fn varlong(&mut self) -> Result<i64, DecodeError> {
         let mut raw = 0u64;
-        for at in 0..10 {
+        for index in 0..10 {
             let byte = self.i8()?.cast_unsigned();
             let bits = u64::from(byte & 0x7f);
-            if at == 9 && bits > 1 {
+            if index == 9 && bits > 1 {
                 return Err(DecodeError::VarintOverflow);
             }
-            raw |= bits << (7 * at);
+            raw |= bits << (7 * index);
             if byte & 0x80 == 0 {
                 return Ok((raw >> 1).cast_signed() ^ -(raw & 1).cast_signed());
             }
@@ -188,7 +188,7 @@ impl Reader {
         let text = Str::from_utf8_lossy(&self.take(len)?);
         // What takes the place of a byte is longer.
         match text.as_bytes().len() {
-            found if found > MAX_STRING => Err(DecodeError::InvalidUtf8),
+            decoded_len if decoded_len > MAX_STRING => Err(DecodeError::InvalidUtf8),
             _ => Ok(Some(text)),
         }
     }
@@ -242,7 +242,7 @@ impl Reader {
         if count > MAX_ELEMENTS {
             return Err(DecodeError::TooMany { found: count, limit: MAX_ELEMENTS });
         }
-        self.need(count.saturating_mul(element_min))?;
+        self.ensure_remaining(count.saturating_mul(element_min))?;
         Ok(Some(count))
     }
 
@@ -277,7 +277,7 @@ impl Reader {
         if count > MAX_TAGS {
             return Err(DecodeError::TooMany { found: count, limit: MAX_TAGS });
         }
-        self.need(count.saturating_mul(2))?;
+        self.ensure_remaining(count.saturating_mul(2))?;
         Ok(count)
     }
 
@@ -310,7 +310,7 @@ mod tests {
     }
 
     #[test]
-    fn an_array_count_beyond_the_bytes_left_is_refused_before_allocating() {
+    fn array_count_beyond_remaining_bytes_is_rejected_before_allocating() {
         for (flexible, bytes) in
             [(false, &[0x7f, 0xff, 0xff, 0xff][..]), (true, &[0xff, 0xff, 0xff, 0xff, 0x07][..])]
         {
@@ -322,7 +322,7 @@ mod tests {
     }
 
     #[test]
-    fn a_negative_length_other_than_null_is_refused() {
+    fn negative_length_other_than_null_is_rejected() {
         assert_eq!(
             reader(&[0xff, 0xff, 0xff, 0xfe]).bytes_opt(false),
             Err(DecodeError::InvalidLength(-2))
@@ -334,7 +334,7 @@ mod tests {
     }
 
     #[test]
-    fn a_varint_that_does_not_fit_is_refused() {
+    fn overflowing_varint_is_rejected() {
         assert_eq!(reader(&[0xff, 0xff, 0xff, 0xff, 0x0f]).uvarint(), Ok(u32::MAX));
         assert_eq!(
             reader(&[0xff, 0xff, 0xff, 0xff, 0x1f]).uvarint(),
@@ -350,7 +350,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_utf8_in_a_string_is_replaced_unless_it_gets_too_long() {
+    fn invalid_utf8_is_replaced_unless_the_result_is_too_long() {
         let text = reader(&[8, b'm', 0xfc, b'l', b'l', b'e', b'r', b'!']).str(true);
         assert_eq!(text.unwrap().as_str(), "m\u{fffd}ller!");
         let mut long = 0x7fff_u16.to_be_bytes().to_vec();
@@ -359,7 +359,7 @@ mod tests {
     }
 
     #[test]
-    fn a_tag_that_reaches_beyond_the_frame_is_refused() {
+    fn tagged_field_beyond_the_frame_is_rejected() {
         assert!(matches!(reader(&[0, 5, 1]).tag(), Err(DecodeError::UnexpectedEnd { .. })));
         assert!(reader(&[0x90, 0x4f, 0]).tag_count().is_err());
     }

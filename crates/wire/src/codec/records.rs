@@ -9,19 +9,19 @@ use bytes::{Bytes, BytesMut};
 #[derive(Clone, Debug, Default)]
 pub struct Records {
     first: Bytes,
-    others: Vec<Bytes>,
+    rest: Vec<Bytes>,
     /// The length of [external](Self::external) records.
     pub(super) external: usize,
 }
 
 impl Records {
     /// No records.
-    pub const EMPTY: Self = Self { first: Bytes::new(), others: Vec::new(), external: 0 };
+    pub const EMPTY: Self = Self { first: Bytes::new(), rest: Vec::new(), external: 0 };
 
     /// Stands for `len` bytes that the sender supplies from a file. They count in the encoded lengths, and an empty
     /// segment marks their place. The other methods see no bytes.
     pub fn external(len: usize) -> Self {
-        Self { first: Bytes::new(), others: Vec::new(), external: len }
+        Self { first: Bytes::new(), rest: Vec::new(), external: len }
     }
 
     /// Length in bytes.
@@ -36,34 +36,34 @@ impl Records {
 
     /// The slices, in order.
     pub fn chunks(&self) -> impl Iterator<Item = &Bytes> {
-        std::iter::once(&self.first).chain(&self.others)
+        std::iter::once(&self.first).chain(&self.rest)
     }
 
     /// Adds a slice at the end.
     pub fn push(&mut self, chunk: Bytes) {
-        if self.first.is_empty() && self.others.is_empty() {
+        if self.first.is_empty() && self.rest.is_empty() {
             self.first = chunk;
         } else {
-            self.others.push(chunk);
+            self.rest.push(chunk);
         }
     }
 
     /// All of it in one slice; copies only if there are many.
     pub fn into_bytes(self) -> Bytes {
-        if self.others.is_empty() {
+        if self.rest.is_empty() {
             return self.first;
         }
-        let mut whole = BytesMut::with_capacity(self.len());
+        let mut contiguous = BytesMut::with_capacity(self.len());
         for chunk in self.chunks() {
-            whole.extend_from_slice(chunk);
+            contiguous.extend_from_slice(chunk);
         }
-        whole.freeze()
+        contiguous.freeze()
     }
 }
 
 impl From<Bytes> for Records {
     fn from(bytes: Bytes) -> Self {
-        Self { first: bytes, others: Vec::new(), external: 0 }
+        Self { first: bytes, rest: Vec::new(), external: 0 }
     }
 }
 
@@ -80,8 +80,8 @@ impl FromIterator<Bytes> for Records {
 /// Equal if the bytes are, however they are cut.
 impl PartialEq for Records {
     fn eq(&self, other: &Self) -> bool {
-        let ours = self.chunks().flat_map(|chunk| chunk.iter());
-        self.len() == other.len() && ours.eq(other.chunks().flat_map(|chunk| chunk.iter()))
+        let bytes = self.chunks().flat_map(|chunk| chunk.iter());
+        self.len() == other.len() && bytes.eq(other.chunks().flat_map(|chunk| chunk.iter()))
     }
 }
 
@@ -92,13 +92,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn records_are_equal_however_they_are_cut() {
-        let whole = Records::from(Bytes::from_static(b"abcdef"));
-        let cut: Records =
+    fn equality_ignores_chunk_boundaries() {
+        let contiguous = Records::from(Bytes::from_static(b"abcdef"));
+        let chunked: Records =
             [Bytes::from_static(b"ab"), Bytes::from_static(b"cdef")].into_iter().collect();
-        assert_eq!(whole, cut);
-        assert_eq!(cut.len(), 6);
-        assert_eq!(cut.into_bytes(), whole.into_bytes());
+        assert_eq!(contiguous, chunked);
+        assert_eq!(chunked.len(), 6);
+        assert_eq!(chunked.into_bytes(), contiguous.into_bytes());
         assert_ne!(Records::EMPTY, Records::from(Bytes::from_static(b"a")));
     }
 }

@@ -23,7 +23,7 @@ pub struct Writer {
 
 #[derive(Debug)]
 enum Part {
-    Own(BytesMut),
+    Owned(BytesMut),
     Shared(Bytes),
 }
 
@@ -83,9 +83,9 @@ impl Writer {
 
     /// What was written.
     pub fn finish(mut self) -> Segments {
-        self.cut();
+        self.flush_tail();
         let parts = self.parts.into_iter().map(|part| match part {
-            Part::Own(bytes) => bytes.freeze(),
+            Part::Owned(bytes) => bytes.freeze(),
             Part::Shared(bytes) => bytes,
         });
         Segments { parts: parts.collect(), len: self.parts_len }
@@ -97,14 +97,14 @@ impl Writer {
     /// When the first value written was not the placeholder (`i32`).
     pub fn finish_frame(mut self) -> Result<Segments, EncodeError> {
         let len = self.len();
-        let rest = len.checked_sub(4).expect("a frame begins with a placeholder of four bytes");
-        let rest = i32::try_from(rest).map_err(|_| EncodeError::TooLong(len))?;
+        let body_len = len.checked_sub(4).expect("a frame begins with a placeholder of four bytes");
+        let body_len = i32::try_from(body_len).map_err(|_| EncodeError::TooLong(len))?;
         let first = match self.parts.first_mut() {
-            Some(Part::Own(bytes)) => bytes,
+            Some(Part::Owned(bytes)) => bytes,
             Some(Part::Shared(_)) => unreachable!("a placeholder is never shared"),
             None => &mut self.tail,
         };
-        first[..4].copy_from_slice(&rest.to_be_bytes());
+        first[..4].copy_from_slice(&body_len.to_be_bytes());
         Ok(self.finish())
     }
 
@@ -114,10 +114,10 @@ impl Writer {
     }
 
     /// Completes the part that is being gathered.
-    fn cut(&mut self) {
+    fn flush_tail(&mut self) {
         if !self.tail.is_empty() {
             self.parts_len += self.tail.len();
-            self.parts.push(Part::Own(self.tail.split()));
+            self.parts.push(Part::Owned(self.tail.split()));
         }
     }
 
@@ -126,7 +126,7 @@ impl Writer {
         if bytes.len() < BY_REFERENCE_MIN {
             self.tail.extend_from_slice(bytes);
         } else {
-            self.cut();
+            self.flush_tail();
             self.parts_len += bytes.len();
             self.parts.push(Part::Shared(bytes.clone()));
         }
@@ -273,7 +273,7 @@ impl Writer {
     pub fn records(&mut self, flexible: bool, value: &Records) -> Result<(), EncodeError> {
         self.count(flexible, value.external + value.len())?;
         if value.external > 0 {
-            self.cut();
+            self.flush_tail();
             self.parts_len += value.external;
             self.parts.push(Part::Shared(Bytes::new()));
         }
@@ -304,8 +304,8 @@ impl Writer {
         mut element: impl FnMut(&mut Self, &T) -> Result<(), EncodeError>,
     ) -> Result<(), EncodeError> {
         self.count(flexible, elements.len())?;
-        for each in elements {
-            element(self, each)?;
+        for value in elements {
+            element(self, value)?;
         }
         Ok(())
     }
@@ -332,8 +332,8 @@ impl Writer {
         element: impl Fn(&mut Self, T),
     ) -> Result<(), EncodeError> {
         self.count(flexible, elements.len())?;
-        for each in elements {
-            element(self, *each);
+        for value in elements {
+            element(self, *value);
         }
         Ok(())
     }
@@ -399,23 +399,23 @@ impl Writer {
         while let Some((first, rest)) = unknown.split_first()
             && first.tag < tag
         {
-            self.tagged(first.tag, &first.bytes)?;
+            self.write_tagged_field(first.tag, &first.bytes)?;
             *unknown = rest;
         }
         let mut inner = Self::new();
         content(&mut inner)?;
-        self.tagged(tag, &inner.into_bytes())
+        self.write_tagged_field(tag, &inner.into_bytes())
     }
 
     /// Writes the tagged fields that are left of `unknown`.
     pub fn tags_rest(&mut self, unknown: &[TaggedField]) -> Result<(), EncodeError> {
         for field in unknown {
-            self.tagged(field.tag, &field.bytes)?;
+            self.write_tagged_field(field.tag, &field.bytes)?;
         }
         Ok(())
     }
 
-    fn tagged(&mut self, tag: u32, bytes: &Bytes) -> Result<(), EncodeError> {
+    fn write_tagged_field(&mut self, tag: u32, bytes: &Bytes) -> Result<(), EncodeError> {
         let len = i32::try_from(bytes.len()).map_err(|_| EncodeError::TooLong(bytes.len()))?;
         self.uvarint(tag);
         self.uvarint(len.cast_unsigned());
@@ -446,7 +446,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_is_read_back() {
+    fn written_values_round_trip() {
         let mut w = Writer::new();
         let numbers = [0, 1, -1, 63, -64, 64, i32::MAX, i32::MIN];
         for n in numbers {
@@ -470,7 +470,7 @@ mod tests {
     }
 
     #[test]
-    fn a_string_beyond_the_limit_is_refused() {
+    fn oversized_string_is_rejected() {
         let long = "x".repeat(MAX_STRING + 1);
         assert_eq!(Writer::new().str(true, &long), Err(EncodeError::TooLong(MAX_STRING + 1)));
         assert!(Writer::new().str(true, &long[1..]).is_ok());

@@ -24,10 +24,10 @@ use std::io::Read;
 use bytes::BytesMut;
 use crc_fast::{CrcAlgorithm, Digest, checksum};
 
-use super::compress::{Codec, CompressError, Limits, Packing, damaged, decompress};
+use super::compress::{Codec, CompressError, CompressionConfig, Limits, corrupt, decompress};
 use super::decoder::Decoder;
 use super::encoder::Encoder;
-use super::item::Records;
+use super::records::Records;
 
 /// Bytes of a batch's header, from the base offset to the record count.
 pub const HEADER_LEN: usize = 61;
@@ -36,7 +36,7 @@ pub const LENGTH_PREFIX: usize = 12;
 /// The largest batch that this crate walks: Kafka's positions in a file are 31 bits.
 pub const BATCH_LEN_MAX: usize = i32::MAX as usize;
 
-const CRC_FROM: usize = 21;
+const CRC_COVERAGE_START: usize = 21;
 pub(super) const CODEC_BITS: i16 = 0b111;
 const TIMESTAMP_TYPE_BIT: i16 = 1 << 3;
 const TRANSACTIONAL_BIT: i16 = 1 << 4;
@@ -58,12 +58,12 @@ pub enum TimestampType {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BatchError {
     /// Fewer bytes are left than the header or the length field asks for.
-    #[error("batch is truncated: needs {needed} bytes, has {has}")]
-    Cut {
+    #[error("batch is truncated: needs {needed} bytes, has {available}")]
+    Truncated {
         /// Bytes that a whole batch would take.
         needed: usize,
         /// Bytes that there are.
-        has: usize,
+        available: usize,
     },
     /// The length field cannot be true.
     #[error("batch length {0} is out of bounds")]
@@ -117,32 +117,32 @@ impl Header {
     /// # Errors
     /// When fewer than [`HEADER_LEN`] bytes are there, the length is out of bounds, or magic is not 2.
     pub fn parse(bytes: &[u8]) -> Result<Self, BatchError> {
-        let Some(head) = bytes.first_chunk::<HEADER_LEN>() else {
-            return Err(BatchError::Cut { needed: HEADER_LEN, has: bytes.len() });
+        let Some(header_bytes) = bytes.first_chunk::<HEADER_LEN>() else {
+            return Err(BatchError::Truncated { needed: HEADER_LEN, available: bytes.len() });
         };
-        let length = i32_at(head, 8);
+        let length = i32_at(header_bytes, 8);
         let size = usize::try_from(length)
             .ok()
             .and_then(|length| length.checked_add(LENGTH_PREFIX))
             .filter(|size| (HEADER_LEN..=BATCH_LEN_MAX).contains(size));
-        let magic = i8::from_be_bytes([head[16]]);
+        let magic = i8::from_be_bytes([header_bytes[16]]);
         let Some(size) = size else { return Err(BatchError::Length(length)) };
         if magic != 2 {
             return Err(BatchError::Magic(magic));
         }
         Ok(Self {
-            base_offset: i64_at(head, 0),
+            base_offset: i64_at(header_bytes, 0),
             size,
-            leader_epoch: i32_at(head, 12),
-            crc: u32::from_be_bytes(at(head, 17)),
-            attributes: i16::from_be_bytes(at(head, 21)),
-            last_offset_delta: i32_at(head, 23),
-            base_timestamp: i64_at(head, 27),
-            max_timestamp: i64_at(head, 35),
-            producer_id: i64_at(head, 43),
-            producer_epoch: i16::from_be_bytes(at(head, 51)),
-            base_sequence: i32_at(head, 53),
-            record_count: i32_at(head, 57),
+            leader_epoch: i32_at(header_bytes, 12),
+            crc: u32::from_be_bytes(bytes_at(header_bytes, 17)),
+            attributes: i16::from_be_bytes(bytes_at(header_bytes, 21)),
+            last_offset_delta: i32_at(header_bytes, 23),
+            base_timestamp: i64_at(header_bytes, 27),
+            max_timestamp: i64_at(header_bytes, 35),
+            producer_id: i64_at(header_bytes, 43),
+            producer_epoch: i16::from_be_bytes(bytes_at(header_bytes, 51)),
+            base_sequence: i32_at(header_bytes, 53),
+            record_count: i32_at(header_bytes, 57),
         })
     }
 
@@ -224,7 +224,7 @@ impl<'a> Batch<'a> {
         let header = Header::parse(bytes)?;
         match bytes.get(..header.size) {
             Some(bytes) => Ok(Self { header, bytes }),
-            None => Err(BatchError::Cut { needed: header.size, has: bytes.len() }),
+            None => Err(BatchError::Truncated { needed: header.size, available: bytes.len() }),
         }
     }
 
@@ -307,7 +307,7 @@ impl<'a> Iterator for Batches<'a> {
 /// When `batch` is shorter than a header.
 pub fn crc(batch: &[u8]) -> u32 {
     assert!(batch.len() >= HEADER_LEN, "a batch has a header");
-    crc32c(&batch[CRC_FROM..])
+    crc32c(&batch[CRC_COVERAGE_START..])
 }
 
 /// CRC-32C (Castagnoli), as Kafka uses it for batches and producer snapshots.
@@ -341,7 +341,7 @@ impl Crc32c {
 ///
 /// # Panics
 /// When `batch` is shorter than a header.
-pub fn stamp(batch: &mut [u8], base_offset: i64, leader_epoch: i32) {
+pub fn set_offset_and_epoch(batch: &mut [u8], base_offset: i64, leader_epoch: i32) {
     assert!(batch.len() >= HEADER_LEN, "a batch has a header");
     batch[0..8].copy_from_slice(&base_offset.to_be_bytes());
     batch[12..16].copy_from_slice(&leader_epoch.to_be_bytes());
@@ -351,7 +351,7 @@ pub fn stamp(batch: &mut [u8], base_offset: i64, leader_epoch: i32) {
 ///
 /// # Panics
 /// When `batch` is shorter than a header.
-pub fn stamp_timestamp(batch: &mut [u8], kind: TimestampType, max_timestamp: i64) {
+pub fn set_max_timestamp(batch: &mut [u8], kind: TimestampType, max_timestamp: i64) {
     assert!(batch.len() >= HEADER_LEN, "a batch has a header");
     let attributes = i16::from_be_bytes([batch[21], batch[22]]);
     let attributes = match kind {
@@ -360,46 +360,46 @@ pub fn stamp_timestamp(batch: &mut [u8], kind: TimestampType, max_timestamp: i64
     };
     batch[21..23].copy_from_slice(&attributes.to_be_bytes());
     batch[35..43].copy_from_slice(&max_timestamp.to_be_bytes());
-    seal(batch);
+    update_crc(batch);
 }
 
 /// Recompresses the records, which decompress to `plain_len` bytes, in a streaming pass.
 ///
 /// # Errors
 /// When they cannot be decompressed, or the result exceeds `limits`.
-pub fn repack(
+pub fn recompress(
     batch: &Batch<'_>,
-    plain_len: usize,
-    packing: Packing,
+    uncompressed_len: usize,
+    compression: CompressionConfig,
     limits: Limits,
 ) -> Result<BytesMut, CompressError> {
     let codec = batch.header.codec()?;
-    let failed = |error| damaged(codec, error);
-    let too_large = CompressError::TooLarge { codec: packing.codec, bound: limits.output_max };
-    let mut decoder = Decoder::new(codec, batch.payload()).map_err(failed)?;
-    let mut encoder = Encoder::new(packing, Some(plain_len)).map_err(failed)?;
-    let mut buffer = vec![0; plain_len.clamp(1, 64 << 10)];
-    while let read @ 1.. = decoder.read(&mut buffer).map_err(failed)? {
-        encoder.write(&buffer[..read]).map_err(failed)?;
+    let codec_error = |error| corrupt(codec, error);
+    let too_large = CompressError::TooLarge { codec: compression.codec, limit: limits.output_max };
+    let mut decoder = Decoder::new(codec, batch.payload()).map_err(codec_error)?;
+    let mut encoder = Encoder::new(compression, Some(uncompressed_len)).map_err(codec_error)?;
+    let mut buffer = vec![0; uncompressed_len.clamp(1, 64 << 10)];
+    while let read @ 1.. = decoder.read(&mut buffer).map_err(codec_error)? {
+        encoder.write(&buffer[..read]).map_err(codec_error)?;
         if encoder.output_len() > limits.output_max {
             return Err(too_large);
         }
     }
-    let packed = encoder.finish().map_err(failed)?;
-    let size = HEADER_LEN + packed.len();
+    let compressed = encoder.finish().map_err(codec_error)?;
+    let size = HEADER_LEN + compressed.len();
     let length = i32::try_from(size - LENGTH_PREFIX).map_err(|_| too_large)?;
-    let attributes = (batch.header.attributes & !CODEC_BITS) | packing.codec.bits();
+    let attributes = (batch.header.attributes & !CODEC_BITS) | compression.codec.bits();
     let mut out = BytesMut::with_capacity(size);
     out.extend_from_slice(&batch.bytes[..HEADER_LEN]);
     out[8..12].copy_from_slice(&length.to_be_bytes());
     out[21..23].copy_from_slice(&attributes.to_be_bytes());
-    out.extend_from_slice(&packed);
-    seal(&mut out);
+    out.extend_from_slice(&compressed);
+    update_crc(&mut out);
     Ok(out)
 }
 
 /// Writes the checksum of the bytes as they are.
-pub(super) fn seal(batch: &mut [u8]) {
+pub(super) fn update_crc(batch: &mut [u8]) {
     let crc = crc(batch);
     batch[17..21].copy_from_slice(&crc.to_be_bytes());
 }
@@ -424,14 +424,14 @@ pub(super) fn attributes(
     bits
 }
 
-fn at<const N: usize>(head: &[u8; HEADER_LEN], from: usize) -> [u8; N] {
-    *head[from..].first_chunk::<N>().expect("the field lies within the header")
+fn bytes_at<const N: usize>(header_bytes: &[u8; HEADER_LEN], position: usize) -> [u8; N] {
+    *header_bytes[position..].first_chunk::<N>().expect("the field lies within the header")
 }
 
-fn i32_at(head: &[u8; HEADER_LEN], from: usize) -> i32 {
-    i32::from_be_bytes(at(head, from))
+fn i32_at(header_bytes: &[u8; HEADER_LEN], position: usize) -> i32 {
+    i32::from_be_bytes(bytes_at(header_bytes, position))
 }
 
-fn i64_at(head: &[u8; HEADER_LEN], from: usize) -> i64 {
-    i64::from_be_bytes(at(head, from))
+fn i64_at(header_bytes: &[u8; HEADER_LEN], position: usize) -> i64 {
+    i64::from_be_bytes(bytes_at(header_bytes, position))
 }

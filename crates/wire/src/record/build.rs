@@ -5,7 +5,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use super::batch::{self, HEADER_LEN, LENGTH_PREFIX, TimestampType};
 use super::compress::{self, Codec};
 use super::control::EndMarker;
-use super::item::{write_varint, write_varlong};
+use super::records::{write_varint, write_varlong};
 
 /// A record to be put into a batch.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -124,7 +124,7 @@ impl BatchBuilder {
     }
 
     /// Bytes of the batch if it were finished now and not packed.
-    pub fn plain_size(&self) -> usize {
+    pub fn uncompressed_size(&self) -> usize {
         HEADER_LEN + self.records.len()
     }
 
@@ -134,9 +134,9 @@ impl BatchBuilder {
     /// # Panics
     /// When the batch exceeds 2 GiB.
     pub fn finish(&self) -> BytesMut {
-        let packed = compress::compress(self.codec, &self.records)
+        let compressed = compress::compress(self.codec, &self.records)
             .expect("packing into memory does not fail");
-        let size = HEADER_LEN + packed.len();
+        let size = HEADER_LEN + compressed.len();
         let mut out = BytesMut::with_capacity(size);
         out.put_i64(self.base_offset);
         out.put_i32(length(size - LENGTH_PREFIX));
@@ -156,8 +156,8 @@ impl BatchBuilder {
         out.put_i16(self.producer_epoch);
         out.put_i32(self.base_sequence);
         out.put_i32(self.count);
-        out.extend_from_slice(&packed);
-        batch::seal(&mut out);
+        out.extend_from_slice(&compressed);
+        batch::update_crc(&mut out);
         out
     }
 
@@ -166,12 +166,12 @@ impl BatchBuilder {
         producer_id: i64,
         producer_epoch: i16,
         marker: EndMarker,
-        at_ms: i64,
+        timestamp_ms: i64,
     ) -> BytesMut {
         let mut builder = Self::new(Codec::None).producer(producer_id, producer_epoch, -1);
         builder.transactional = true;
         builder.control = true;
-        builder.push_parts(at_ms, Some(&marker.kind.key()), Some(&marker.value()), []);
+        builder.push_parts(timestamp_ms, Some(&marker.kind.key()), Some(&marker.value()), []);
         builder.finish()
     }
 }
@@ -180,14 +180,14 @@ impl BatchBuilder {
 pub(super) fn write_record<'h>(
     out: &mut Vec<u8>,
     scratch: &mut Vec<u8>,
-    (timestamp, offset): (i64, i32),
+    (timestamp_delta, offset_delta): (i64, i32),
     (key, value): (Option<&[u8]>, Option<&[u8]>),
     headers: impl ExactSizeIterator<Item = (&'h [u8], Option<&'h [u8]>)>,
 ) {
     scratch.clear();
     scratch.push(0);
-    write_varlong(scratch, timestamp);
-    write_varint(scratch, offset);
+    write_varlong(scratch, timestamp_delta);
+    write_varint(scratch, offset_delta);
     write_nullable(scratch, key);
     write_nullable(scratch, value);
     write_varint(scratch, length(headers.len()));

@@ -27,7 +27,7 @@ pub enum Codec {
 
 /// A codec, and how hard it tries.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Packing {
+pub struct CompressionConfig {
     /// How records are packed.
     pub codec: Codec,
     /// The codec's own scale: 1 to 9 for gzip, up to 22 for zstd. `None` is its usual level; the others
@@ -35,7 +35,7 @@ pub struct Packing {
     pub level: Option<i32>,
 }
 
-impl From<Codec> for Packing {
+impl From<Codec> for CompressionConfig {
     fn from(codec: Codec) -> Self {
         Self { codec, level: None }
     }
@@ -63,19 +63,19 @@ pub enum CompressError {
     UnknownCodec(i16),
     /// They are not what the codec writes.
     #[error("invalid {codec} data: {detail}")]
-    Damaged {
+    Corrupt {
         /// The codec.
         codec: Codec,
         /// What the decoder says.
         detail: String,
     },
     /// They unpack to more than allowed.
-    #[error("records with compression {codec} exceed the limit of {bound} bytes")]
+    #[error("records with compression {codec} exceed the limit of {limit} bytes")]
     TooLarge {
         /// The codec.
         codec: Codec,
         /// How many were allowed.
-        bound: usize,
+        limit: usize,
     },
 }
 
@@ -126,7 +126,7 @@ pub(super) const SNAPPY_MAGIC: [u8; 8] = *b"\x82SNAPPY\0";
 /// # Errors
 /// When the Java client could not read the payload.
 pub fn check_framing(codec: Codec, payload: &[u8]) -> Result<(), CompressError> {
-    decoder::check_framing(codec, payload).map_err(|error| damaged(codec, error))
+    decoder::check_framing(codec, payload).map_err(|error| corrupt(codec, error))
 }
 
 /// Decompresses a whole payload into memory. For records from clients, the broker uses [`super::scan`] instead.
@@ -135,39 +135,44 @@ pub fn check_framing(codec: Codec, payload: &[u8]) -> Result<(), CompressError> 
 /// When the bytes are damaged or unpack to more than allowed.
 pub fn decompress(
     codec: Codec,
-    packed: &[u8],
+    compressed: &[u8],
     limits: Limits,
 ) -> Result<Cow<'_, [u8]>, CompressError> {
     if codec == Codec::None {
-        return Ok(Cow::Borrowed(packed));
+        return Ok(Cow::Borrowed(compressed));
     }
-    let bound = limits.output_max;
+    let limit = limits.output_max;
     // Usual records fit without growing the buffer.
-    let mut plain = Vec::with_capacity(packed.len().saturating_mul(4).min(bound));
-    Decoder::new(codec, packed)
-        .and_then(|decoder| decoder.take((bound as u64).saturating_add(1)).read_to_end(&mut plain))
-        .map_err(|error| damaged(codec, error))?;
-    if plain.len() > bound {
-        return Err(CompressError::TooLarge { codec, bound });
+    let mut uncompressed = Vec::with_capacity(compressed.len().saturating_mul(4).min(limit));
+    Decoder::new(codec, compressed)
+        .and_then(|decoder| {
+            decoder.take((limit as u64).saturating_add(1)).read_to_end(&mut uncompressed)
+        })
+        .map_err(|error| corrupt(codec, error))?;
+    if uncompressed.len() > limit {
+        return Err(CompressError::TooLarge { codec, limit });
     }
-    Ok(Cow::Owned(plain))
+    Ok(Cow::Owned(uncompressed))
 }
 
 /// Packs `plain` so that every client reads it.
 ///
 /// # Errors
 /// When the encoder fails, which it does for want of memory only.
-pub fn compress(packing: impl Into<Packing>, plain: &[u8]) -> Result<Cow<'_, [u8]>, CompressError> {
-    let packing = packing.into();
-    if packing.codec == Codec::None {
-        return Ok(Cow::Borrowed(plain));
+pub fn compress(
+    config: impl Into<CompressionConfig>,
+    uncompressed: &[u8],
+) -> Result<Cow<'_, [u8]>, CompressError> {
+    let config = config.into();
+    if config.codec == Codec::None {
+        return Ok(Cow::Borrowed(uncompressed));
     }
-    let failed = |error| damaged(packing.codec, error);
-    let mut encoder = Encoder::new(packing, Some(plain.len())).map_err(failed)?;
-    encoder.write(plain).map_err(failed)?;
-    encoder.finish().map(Cow::Owned).map_err(failed)
+    let codec_error = |error| corrupt(config.codec, error);
+    let mut encoder = Encoder::new(config, Some(uncompressed.len())).map_err(codec_error)?;
+    encoder.write(uncompressed).map_err(codec_error)?;
+    encoder.finish().map(Cow::Owned).map_err(codec_error)
 }
 
-pub(super) fn damaged(codec: Codec, error: impl std::fmt::Display) -> CompressError {
-    CompressError::Damaged { codec, detail: error.to_string() }
+pub(super) fn corrupt(codec: Codec, error: impl std::fmt::Display) -> CompressError {
+    CompressError::Corrupt { codec, detail: error.to_string() }
 }

@@ -2,7 +2,7 @@
 //!
 //! Key: version `i16`, type `i16`. Value of an end marker: version `i16`, coordinator epoch `i32`.
 
-use super::item::Record;
+use super::records::Record;
 
 /// What a control record says.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

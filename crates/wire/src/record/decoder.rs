@@ -133,8 +133,8 @@ fn check_lz4_frame(mut rest: &[u8]) -> io::Result<()> {
     loop {
         let word = u32::from_le_bytes(array(&mut rest)?);
         if word == 0 {
-            let is_whole = rest.len() == optional(CONTENT_CHECKSUM, 4);
-            return require(is_whole, "the frame and the batch end at different positions");
+            let is_complete = rest.len() == optional(CONTENT_CHECKSUM, 4);
+            return require(is_complete, "the frame and the batch end at different positions");
         }
         // Java takes an empty block for the end of the frame. A compressed block of one byte is empty too.
         require(word != UNCOMPRESSED && word != 1, "empty block")?;
@@ -144,13 +144,13 @@ fn check_lz4_frame(mut rest: &[u8]) -> io::Result<()> {
     }
 }
 
-fn require(holds: bool, problem: &'static str) -> io::Result<()> {
-    if holds { Ok(()) } else { Err(io::Error::other(problem)) }
+fn require(condition: bool, problem: &'static str) -> io::Result<()> {
+    if condition { Ok(()) } else { Err(io::Error::other(problem)) }
 }
 
 fn array<const N: usize>(rest: &mut &[u8]) -> io::Result<[u8; N]> {
-    let (first, left) = rest.split_first_chunk().ok_or_else(truncated)?;
-    *rest = left;
+    let (first, remaining) = rest.split_first_chunk().ok_or_else(truncated)?;
+    *rest = remaining;
     Ok(*first)
 }
 

@@ -2,7 +2,7 @@
 
 use std::io::{self, Write};
 
-use super::compress::{Codec, Packing, SNAPPY_MAGIC};
+use super::compress::{Codec, CompressionConfig, SNAPPY_MAGIC};
 
 const SNAPPY_BLOCK_BYTES: usize = 32 << 10;
 
@@ -17,7 +17,10 @@ pub(super) enum Encoder {
 
 impl Encoder {
     /// With the exact `size` of the input, high zstd levels allocate only the window that it needs.
-    pub(super) fn new(Packing { codec, level }: Packing, size: Option<usize>) -> io::Result<Self> {
+    pub(super) fn new(
+        CompressionConfig { codec, level }: CompressionConfig,
+        size: Option<usize>,
+    ) -> io::Result<Self> {
         Ok(match codec {
             Codec::None => Self::None(Vec::new()),
             Codec::Gzip => {

@@ -18,16 +18,16 @@ pub mod compress;
 pub mod control;
 mod decoder;
 mod encoder;
-pub mod item;
+pub mod filter;
+pub mod records;
 pub mod scan;
-pub mod thin;
 
 #[cfg(test)]
 mod tests;
 
 pub use batch::{Batch, BatchError, Batches, HEADER_LEN, Header, TimestampType};
 pub use build::{BatchBuilder, NewRecord};
-pub use compress::{Codec, CompressError, Limits, Packing};
+pub use compress::{Codec, CompressError, CompressionConfig, Limits};
 pub use control::{ControlType, EndMarker};
-pub use item::{Record, RecordError, RecordIter, Records};
-pub use scan::{Outline, ScanError};
+pub use records::{Record, RecordError, RecordIter, Records};
+pub use scan::{RecordSummary, ScanError};

@@ -3,9 +3,9 @@
 use std::io::{self, BufRead, BufReader};
 
 use super::batch::{BATCH_LEN_MAX, Batch, Header, TimestampType};
-use super::compress::{Codec, CompressError, damaged};
+use super::compress::{Codec, CompressError, corrupt};
 use super::decoder::Decoder;
-use super::item::RecordError;
+use super::records::RecordError;
 
 /// The largest key that [`scan_keys`] loads, and therefore the largest key of a compacted topic.
 pub const KEY_BYTES_MAX: usize = 64 << 20;
@@ -24,7 +24,7 @@ pub enum ScanError {
 
 /// A valid record without its contents.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Outline {
+pub struct RecordSummary {
     /// Bytes of the record, without its length prefix.
     pub size: usize,
     /// The batch's base offset plus the record's delta.
@@ -50,8 +50,11 @@ pub struct Payload {
 ///
 /// # Errors
 /// At the first malformed record, or if the payload does not hold exactly the records that the header counts.
-pub fn scan(batch: &Batch<'_>, mut each: impl FnMut(&Outline)) -> Result<Payload, ScanError> {
-    scan_batch(batch, false, BATCH_LEN_MAX, &mut |outline, _| each(outline))
+pub fn scan(
+    batch: &Batch<'_>,
+    mut visit: impl FnMut(&RecordSummary),
+) -> Result<Payload, ScanError> {
+    scan_batch(batch, false, BATCH_LEN_MAX, &mut |summary, _| visit(summary))
 }
 
 /// As [`scan`], but decompresses at most about `bytes_max`.
@@ -61,9 +64,9 @@ pub fn scan(batch: &Batch<'_>, mut each: impl FnMut(&Outline)) -> Result<Payload
 pub fn scan_within(
     batch: &Batch<'_>,
     bytes_max: usize,
-    mut each: impl FnMut(&Outline),
+    mut visit: impl FnMut(&RecordSummary),
 ) -> Result<Payload, ScanError> {
-    scan_batch(batch, false, bytes_max.min(BATCH_LEN_MAX), &mut |outline, _| each(outline))
+    scan_batch(batch, false, bytes_max.min(BATCH_LEN_MAX), &mut |summary, _| visit(summary))
 }
 
 /// As [`scan`], with each record's key.
@@ -72,10 +75,10 @@ pub fn scan_within(
 /// As [`scan`], and for a key larger than [`KEY_BYTES_MAX`].
 pub fn scan_keys(
     batch: &Batch<'_>,
-    mut each: impl FnMut(&Outline, Option<&[u8]>),
+    mut visit: impl FnMut(&RecordSummary, Option<&[u8]>),
 ) -> Result<Payload, ScanError> {
-    scan_batch(batch, true, BATCH_LEN_MAX, &mut |outline, key| {
-        each(outline, outline.key_len.map(|_| key));
+    scan_batch(batch, true, BATCH_LEN_MAX, &mut |summary, key| {
+        visit(summary, summary.key_len.map(|_| key));
     })
 }
 
@@ -86,34 +89,35 @@ pub fn scan_keys(
 pub fn scan_decompressed(
     header: &Header,
     payload: &[u8],
-    mut each: impl FnMut(&Outline),
+    mut visit: impl FnMut(&RecordSummary),
 ) -> Result<(), ScanError> {
-    Fields::new(payload, Codec::None)
-        .records(header, false, &mut |outline, _| each(outline))
+    FieldReader::new(payload, Codec::None)
+        .records(header, false, &mut |summary, _| visit(summary))
         .map(drop)
 }
 
-type Visitor<'a> = dyn FnMut(&Outline, &[u8]) + 'a;
+type Visitor<'a> = dyn FnMut(&RecordSummary, &[u8]) + 'a;
 
 fn scan_batch(
     batch: &Batch<'_>,
     loads_keys: bool,
     bytes_max: usize,
-    each: &mut Visitor<'_>,
+    visit: &mut Visitor<'_>,
 ) -> Result<Payload, ScanError> {
     let header = batch.header();
     if header.codec()? == Codec::None {
-        let mut fields = Fields { bytes_max, ..Fields::new(batch.payload(), Codec::None) };
-        let len = fields.records(header, loads_keys, each)?;
+        let mut fields =
+            FieldReader { bytes_max, ..FieldReader::new(batch.payload(), Codec::None) };
+        let len = fields.records(header, loads_keys, visit)?;
         return Ok(Payload { len, is_concatenated: false });
     }
-    let mut fields = Fields { bytes_max, ..Fields::open(batch)? };
-    let len = fields.records(header, loads_keys, each)?;
+    let mut fields = FieldReader { bytes_max, ..FieldReader::open(batch)? };
+    let len = fields.records(header, loads_keys, visit)?;
     Ok(Payload { len, is_concatenated: fields.input.get_ref().is_concatenated() })
 }
 
 /// Reads record fields from a stream, never past the end of the current record.
-pub(super) struct Fields<R> {
+pub(super) struct FieldReader<R> {
     input: R,
     codec: Codec,
     /// The current record, for errors.
@@ -123,17 +127,17 @@ pub(super) struct Fields<R> {
     bytes_max: usize,
 }
 
-impl<'a> Fields<BufReader<Decoder<'a>>> {
+impl<'a> FieldReader<BufReader<Decoder<'a>>> {
     pub(super) fn open(batch: &Batch<'a>) -> Result<Self, CompressError> {
         let codec = batch.header().codec()?;
         let decoder =
-            Decoder::new(codec, batch.payload()).map_err(|error| damaged(codec, error))?;
+            Decoder::new(codec, batch.payload()).map_err(|error| corrupt(codec, error))?;
         let capacity = batch.payload().len().saturating_mul(16).clamp(1 << 10, BUFFER_BYTES);
         Ok(Self::new(BufReader::with_capacity(capacity, decoder), codec))
     }
 }
 
-impl<R: BufRead> Fields<R> {
+impl<R: BufRead> FieldReader<R> {
     fn new(input: R, codec: Codec) -> Self {
         Self { input, codec, index: 0, position: 0, record_end: 0, bytes_max: BATCH_LEN_MAX }
     }
@@ -143,7 +147,7 @@ impl<R: BufRead> Fields<R> {
         &mut self,
         header: &Header,
         loads_keys: bool,
-        each: &mut Visitor<'_>,
+        visit: &mut Visitor<'_>,
     ) -> Result<usize, ScanError> {
         let (mut key, mut last_delta) = (Vec::new(), -1);
         let count = u32::try_from(header.record_count).unwrap_or(0);
@@ -162,15 +166,15 @@ impl<R: BufRead> Fields<R> {
                 self.skip_nullable()?;
             }
             if self.remaining() > 0 {
-                return Err(RecordError::Extra { index, extra: self.remaining() }.into());
+                return Err(RecordError::TrailingBytes { index, extra: self.remaining() }.into());
             }
             let offset = header.base_offset.saturating_add(i64::from(delta));
-            each(&Outline { size, offset, timestamp, key_len, is_tombstone }, &key);
+            visit(&RecordSummary { size, offset, timestamp, key_len, is_tombstone }, &key);
         }
         // Reading to the end also verifies the codec's own checksum.
-        match self.input.fill_buf().map_err(|error| damaged(self.codec, error))?.len() {
+        match self.input.fill_buf().map_err(|error| corrupt(self.codec, error))?.len() {
             0 => Ok(self.position),
-            extra => Err(RecordError::Extra { index: count, extra }.into()),
+            extra => Err(RecordError::TrailingBytes { index: count, extra }.into()),
         }
     }
 
@@ -179,7 +183,7 @@ impl<R: BufRead> Fields<R> {
         self.record_end = BATCH_LEN_MAX;
         let size = self.length()?;
         if size > self.bytes_max.saturating_sub(self.position) {
-            return Err(CompressError::TooLarge { codec: self.codec, bound: self.bytes_max }.into());
+            return Err(CompressError::TooLarge { codec: self.codec, limit: self.bytes_max }.into());
         }
         self.record_end = self.position + size;
         let _attributes = self.byte()?;
@@ -203,18 +207,18 @@ impl<R: BufRead> Fields<R> {
         mut count: usize,
         mut sink: impl FnMut(&[u8]) -> io::Result<()>,
     ) -> Result<(), ScanError> {
-        let (codec, truncated) = (self.codec, RecordError::Cut { index: self.index });
+        let (codec, truncated) = (self.codec, RecordError::Truncated { index: self.index });
         if count > self.remaining() {
             return Err(truncated.into());
         }
         self.position += count;
         while count > 0 {
-            let buffer = self.input.fill_buf().map_err(|error| damaged(codec, error))?;
+            let buffer = self.input.fill_buf().map_err(|error| corrupt(codec, error))?;
             let taken = buffer.len().min(count);
             if taken == 0 {
                 return Err(truncated.into());
             }
-            sink(&buffer[..taken]).map_err(|error| damaged(codec, error))?;
+            sink(&buffer[..taken]).map_err(|error| corrupt(codec, error))?;
             self.input.consume(taken);
             count -= taken;
         }
@@ -275,9 +279,9 @@ impl<R: BufRead> Fields<R> {
 
     #[inline]
     fn byte(&mut self) -> Result<u8, ScanError> {
-        let buffer = self.input.fill_buf().map_err(|error| damaged(self.codec, error))?;
+        let buffer = self.input.fill_buf().map_err(|error| corrupt(self.codec, error))?;
         let byte = buffer.first().copied().filter(|_| self.position < self.record_end);
-        let byte = byte.ok_or(RecordError::Cut { index: self.index })?;
+        let byte = byte.ok_or(RecordError::Truncated { index: self.index })?;
         self.input.consume(1);
         self.position += 1;
         Ok(byte)

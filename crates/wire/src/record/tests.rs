@@ -20,20 +20,23 @@ fn read_back(bytes: &[u8]) -> Vec<NewRecord> {
     let batch = Batch::parse(bytes).unwrap();
     batch.verify().unwrap();
     let records = batch.records(Limits::default()).unwrap();
-    let own = |bytes: &[u8]| Bytes::copy_from_slice(bytes);
+    let to_owned = |bytes: &[u8]| Bytes::copy_from_slice(bytes);
     records
         .iter()
         .map(|record| record.unwrap())
         .map(|record| NewRecord {
             timestamp: record.timestamp,
-            key: record.key.map(own),
-            value: record.value.map(own),
-            headers: record.headers().map(|one| (own(one.key), one.value.map(own))).collect(),
+            key: record.key.map(to_owned),
+            value: record.value.map(to_owned),
+            headers: record
+                .headers()
+                .map(|item| (to_owned(item.key), item.value.map(to_owned)))
+                .collect(),
         })
         .collect()
 }
 
-fn some_batch(codec: Codec) -> BytesMut {
+fn sample_batch(codec: Codec) -> BytesMut {
     let mut builder = BatchBuilder::new(codec);
     for index in 0..20 {
         builder.push(&NewRecord::new(format!("key {index}"), "value ".repeat(index), 1000));
@@ -45,7 +48,7 @@ proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn what_is_built_reads_back(
+    fn built_batch_round_trips(
         codec in prop::sample::select(&CODECS[..]),
         records in prop::collection::vec(record(), 1..20),
         offset in 0..i64::MAX / 2,
@@ -55,7 +58,7 @@ proptest! {
             builder.push(record);
         }
         let mut bytes = builder.finish();
-        batch::stamp(&mut bytes, offset, 7);
+        batch::set_offset_and_epoch(&mut bytes, offset, 7);
         let header = Header::parse(&bytes).unwrap();
         prop_assert_eq!(header.base_offset, offset);
         prop_assert_eq!(header.leader_epoch, 7);
@@ -67,28 +70,28 @@ proptest! {
     }
 
     #[test]
-    fn mutated_batches_are_refused_or_read_but_never_panic(
+    fn mutated_batches_never_panic(
         codec in prop::sample::select(&CODECS[..]),
         changes in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 1..6),
-        cut in any::<prop::sample::Index>(),
+        truncate_at in any::<prop::sample::Index>(),
         fix_checksum in any::<bool>(),
     ) {
-        let mut bytes = some_batch(codec);
-        for (at, value) in &changes {
-            let at = at.index(bytes.len());
-            bytes[at] = *value;
+        let mut bytes = sample_batch(codec);
+        for (position, value) in &changes {
+            let position = position.index(bytes.len());
+            bytes[position] = *value;
         }
         if fix_checksum {
-            batch::seal(&mut bytes);
+            batch::update_crc(&mut bytes);
         } else {
-            bytes.truncate(cut.index(bytes.len()));
+            bytes.truncate(truncate_at.index(bytes.len()));
         }
         for batch in Batches::new(&bytes) {
             let Ok(batch) = batch else { break };
             let _ = batch.verify();
             let Ok(records) = batch.records(Limits::default()) else { continue };
             let count = records.iter().filter(Result::is_ok).count();
-            prop_assert!(count <= records.bytes().len() / item::RECORD_LEN_MIN + 1);
+            prop_assert!(count <= records.bytes().len() / records::RECORD_LEN_MIN + 1);
             if scan::scan(&batch, |_| ()).is_ok() {
                 prop_assert!(records.iter().all(|record| record.is_ok()));
             }
@@ -96,29 +99,29 @@ proptest! {
     }
 
     #[test]
-    fn the_outline_agrees_with_the_record(records in prop::collection::vec(record(), 1..10)) {
+    fn scan_summary_matches_the_record(records in prop::collection::vec(record(), 1..10)) {
         let mut builder = BatchBuilder::default();
         for record in &records {
             builder.push(record);
         }
         let bytes = builder.finish();
         let batch = Batch::parse(&bytes).unwrap();
-        let mut outlines = Vec::new();
-        scan::scan(&batch, |outline| outlines.push(*outline)).unwrap();
-        prop_assert_eq!(outlines.len(), records.len());
-        for (index, (outline, record)) in (0i32..).zip(outlines.iter().zip(&records)) {
-            prop_assert_eq!(outline.offset, i64::from(index));
-            prop_assert_eq!(outline.timestamp, record.timestamp);
-            prop_assert_eq!(outline.key_len.is_some(), record.key.is_some());
+        let mut summaries = Vec::new();
+        scan::scan(&batch, |summary| summaries.push(*summary)).unwrap();
+        prop_assert_eq!(summaries.len(), records.len());
+        for (index, (summary, record)) in (0i32..).zip(summaries.iter().zip(&records)) {
+            prop_assert_eq!(summary.offset, i64::from(index));
+            prop_assert_eq!(summary.timestamp, record.timestamp);
+            prop_assert_eq!(summary.key_len.is_some(), record.key.is_some());
         }
         // One byte says how long a short record is, two a longer one.
         let prefix = |size: usize| 1 + usize::from(size > 63) + usize::from(size > 8191);
-        let total: usize = outlines.iter().map(|one| one.size + prefix(one.size)).sum();
+        let total: usize = summaries.iter().map(|item| item.size + prefix(item.size)).sum();
         prop_assert_eq!(total, batch.payload().len());
     }
 
     #[test]
-    fn a_repacked_batch_holds_the_same(
+    fn recompressed_batch_has_the_same_records(
         from in prop::sample::select(&CODECS[..]),
         to in prop::sample::select(&CODECS[..]),
         level in prop::option::of(-3..30),
@@ -131,70 +134,70 @@ proptest! {
         }
         let bytes = builder.finish();
         let batch = Batch::parse(&bytes).unwrap();
-        let packing = Packing { codec: to, level };
+        let compression = CompressionConfig { codec: to, level };
         let len = scan::scan(&batch, |_| ()).unwrap().len;
-        let repacked = batch::repack(&batch, len, packing, Limits::default()).unwrap();
-        prop_assert_eq!(read_back(&repacked), records);
-        let header = Header::parse(&repacked).unwrap();
+        let recompressed = batch::recompress(&batch, len, compression, Limits::default()).unwrap();
+        prop_assert_eq!(read_back(&recompressed), records);
+        let header = Header::parse(&recompressed).unwrap();
         prop_assert_eq!(header.codec().unwrap(), to);
-        let same = Header {
+        let expected = Header {
             size: header.size,
             crc: header.crc,
             attributes: header.attributes,
             ..*batch.header()
         };
-        prop_assert_eq!(header, same);
+        prop_assert_eq!(header, expected);
         prop_assert!(header.is_transactional());
     }
 }
 
 #[test]
-fn a_changed_byte_fails_the_checksum_but_offset_and_epoch_are_free() {
-    let whole = some_batch(Codec::None);
-    for at in 0..whole.len() {
-        let mut bytes = whole.clone();
-        bytes[at] ^= 1;
+fn checksum_detects_changes_except_to_offset_and_epoch() {
+    let original = sample_batch(Codec::None);
+    for position in 0..original.len() {
+        let mut bytes = original.clone();
+        bytes[position] ^= 1;
         let verified = Batch::parse(&bytes).and_then(|batch| batch.verify());
-        let is_free = at < 8 || (12..16).contains(&at);
-        assert_eq!(verified.is_ok(), is_free, "byte {at}");
+        let is_outside_crc = position < 8 || (12..16).contains(&position);
+        assert_eq!(verified.is_ok(), is_outside_crc, "byte {position}");
     }
 }
 
 #[test]
-fn append_time_is_every_records_time() {
-    let mut bytes = some_batch(Codec::Zstd);
-    batch::stamp_timestamp(&mut bytes, TimestampType::LogAppendTime, 77);
+fn log_append_time_applies_to_every_record() {
+    let mut bytes = sample_batch(Codec::Zstd);
+    batch::set_max_timestamp(&mut bytes, TimestampType::LogAppendTime, 77);
     assert!(read_back(&bytes).iter().all(|record| record.timestamp == 77));
-    batch::stamp_timestamp(&mut bytes, TimestampType::CreateTime, 1000);
-    assert_eq!(bytes, some_batch(Codec::Zstd));
+    batch::set_max_timestamp(&mut bytes, TimestampType::CreateTime, 1000);
+    assert_eq!(bytes, sample_batch(Codec::Zstd));
 }
 
 #[test]
-fn a_bomb_costs_its_bound_and_no_more() {
-    let plain = vec![0; 3 << 20];
+fn decompression_bomb_stops_at_the_limit() {
+    let uncompressed = vec![0; 3 << 20];
     let limits = Limits { output_max: 2 << 20 };
     for codec in &CODECS[1..] {
-        let packed = compress(*codec, &plain).unwrap();
-        let error = decompress(*codec, &packed, limits).unwrap_err();
+        let compressed = compress(*codec, &uncompressed).unwrap();
+        let error = decompress(*codec, &compressed, limits).unwrap_err();
         assert!(matches!(error, CompressError::TooLarge { .. }), "{codec}: {error}");
     }
     // A raw snappy block that claims 4 GiB.
-    let lie = [0xff, 0xff, 0xff, 0xff, 0x0f, 0];
-    assert!(decompress(Codec::Snappy, &lie, Limits::default()).is_err());
+    let oversized_block = [0xff, 0xff, 0xff, 0xff, 0x0f, 0];
+    assert!(decompress(Codec::Snappy, &oversized_block, Limits::default()).is_err());
 }
 
 #[test]
-fn raw_snappy_and_gzip_members_are_read() {
-    let plain = b"one after the other ".repeat(50);
-    let raw = snap::raw::Encoder::new().compress_vec(&plain).unwrap();
-    assert_eq!(*decompress(Codec::Snappy, &raw, Limits::default()).unwrap(), plain);
-    let mut members = compress(Codec::Gzip, &plain[..100]).unwrap().into_owned();
-    members.extend_from_slice(&compress(Codec::Gzip, &plain[100..]).unwrap());
-    assert_eq!(*decompress(Codec::Gzip, &members, Limits::default()).unwrap(), plain);
+fn raw_snappy_and_multi_member_gzip_are_supported() {
+    let uncompressed = b"one after the other ".repeat(50);
+    let raw = snap::raw::Encoder::new().compress_vec(&uncompressed).unwrap();
+    assert_eq!(*decompress(Codec::Snappy, &raw, Limits::default()).unwrap(), uncompressed);
+    let mut members = compress(Codec::Gzip, &uncompressed[..100]).unwrap().into_owned();
+    members.extend_from_slice(&compress(Codec::Gzip, &uncompressed[100..]).unwrap());
+    assert_eq!(*decompress(Codec::Gzip, &members, Limits::default()).unwrap(), uncompressed);
 }
 
 #[test]
-fn the_end_marker_reads_back() {
+fn end_marker_round_trips() {
     let marker = EndMarker { kind: ControlType::Abort, coordinator_epoch: 12 };
     let bytes = BatchBuilder::end_marker(5, 1, marker, 99);
     let batch = Batch::parse(&bytes).unwrap();
@@ -205,7 +208,7 @@ fn the_end_marker_reads_back() {
 }
 
 #[test]
-fn sequences_wrap_from_the_largest_to_zero() {
+fn sequence_wraps_from_max_to_zero() {
     let mut builder = BatchBuilder::default().producer(1, 0, i32::MAX - 1);
     for _ in 0..3 {
         builder.push(&NewRecord::new("k", "v", 0));

@@ -10,24 +10,24 @@ use crate::{DecodeError, Uuid};
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Cursor<'a> {
     frame: &'a [u8],
-    at: usize,
+    position: usize,
     flexible: bool,
 }
 
 impl<'a> Cursor<'a> {
-    pub(super) fn new(frame: &'a [u8], at: usize, flexible: bool) -> Self {
-        Self { frame, at: at.min(frame.len()), flexible }
+    pub(super) fn new(frame: &'a [u8], position: usize, flexible: bool) -> Self {
+        Self { frame, position: position.min(frame.len()), flexible }
     }
 
     /// The range of the next `len` bytes, which are passed over.
     fn range(&mut self, len: usize) -> Result<Range<usize>, DecodeError> {
-        let remaining = self.frame.len() - self.at;
+        let remaining = self.frame.len() - self.position;
         if len > remaining {
             return Err(DecodeError::UnexpectedEnd { needed: len, remaining });
         }
-        let start = self.at;
-        self.at += len;
-        Ok(start..self.at)
+        let start = self.position;
+        self.position += len;
+        Ok(start..self.position)
     }
 
     fn array<const N: usize>(&mut self) -> Result<[u8; N], DecodeError> {
@@ -57,13 +57,13 @@ impl<'a> Cursor<'a> {
 
     fn uvarint(&mut self) -> Result<u32, DecodeError> {
         let mut value = 0u32;
-        for at in 0..5 {
+        for index in 0..5 {
             let [byte] = self.array()?;
             let bits = u32::from(byte & 0x7f);
-            if at == 4 && bits > 0x0f {
+            if index == 4 && bits > 0x0f {
                 return Err(DecodeError::VarintOverflow);
             }
-            value |= bits << (7 * at);
+            value |= bits << (7 * index);
             if byte & 0x80 == 0 {
                 return Ok(value);
             }
@@ -89,7 +89,7 @@ impl<'a> Cursor<'a> {
         if count > MAX_ELEMENTS {
             return Err(DecodeError::TooMany { found: count, limit: MAX_ELEMENTS });
         }
-        let (needed, remaining) = (count * element_min, self.frame.len() - self.at);
+        let (needed, remaining) = (count * element_min, self.frame.len() - self.position);
         if needed > remaining {
             return Err(DecodeError::UnexpectedEnd { needed, remaining });
         }
@@ -139,7 +139,7 @@ impl<'a> Cursor<'a> {
     /// called at the end of every struct; does nothing before flexible versions.
     pub(super) fn tags(
         &mut self,
-        mut field: impl FnMut(u32, &mut Self) -> Result<Known, DecodeError>,
+        mut field: impl FnMut(u32, &mut Self) -> Result<TagOutcome, DecodeError>,
     ) -> Result<(), DecodeError> {
         if !self.flexible {
             return Ok(());
@@ -153,7 +153,7 @@ impl<'a> Cursor<'a> {
             let len = self.uvarint()? as usize;
             let content = self.range(len)?;
             let mut inner = Self::new(&self.frame[..content.end], content.start, true);
-            if field(tag, &mut inner)? == Known::Yes {
+            if field(tag, &mut inner)? == TagOutcome::Parsed {
                 inner.finish()?;
             }
         }
@@ -162,21 +162,21 @@ impl<'a> Cursor<'a> {
 
     /// Passes over tagged fields of which none is known.
     pub(super) fn skip_tags(&mut self) -> Result<(), DecodeError> {
-        self.tags(|_, _| Ok(Known::No))
+        self.tags(|_, _| Ok(TagOutcome::Skipped))
     }
 
     /// Fails if bytes are left.
     pub(super) fn finish(&self) -> Result<(), DecodeError> {
-        match self.frame.len() - self.at {
+        match self.frame.len() - self.position {
             0 => Ok(()),
-            left => Err(DecodeError::TrailingBytes(left)),
+            remaining => Err(DecodeError::TrailingBytes(remaining)),
         }
     }
 }
 
 /// Whether a tagged field was read or left alone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Known {
-    Yes,
-    No,
+pub(super) enum TagOutcome {
+    Parsed,
+    Skipped,
 }

@@ -1,11 +1,11 @@
 //! Walks a Fetch request without materialising it.
 
 use super::TopicRef;
-use super::cursor::{Cursor, Known};
+use super::cursor::{Cursor, TagOutcome};
 use crate::{ApiKey, DecodeError, Uuid};
 
 /// The fewest bytes of a topic: what a count is checked against.
-const TOPIC_MIN: usize = 3;
+const TOPIC_BYTES_MIN: usize = 3;
 
 /// A Fetch request, versions 4 to 18, checked and ready to be walked.
 #[derive(Clone, Copy, Debug)]
@@ -71,17 +71,17 @@ pub struct ForgottenPartition<'a> {
 
 impl<'a> Fetch<'a> {
     /// Reads the body that starts at `at` in `frame`; what follows it is let be, as by Kafka.
-    pub fn parse(frame: &'a [u8], at: usize, version: i16) -> Result<Self, DecodeError> {
+    pub fn parse(frame: &'a [u8], body_start: usize, version: i16) -> Result<Self, DecodeError> {
         if !ApiKey::Fetch.versions().contains(&version) {
             let message = "FetchRequest";
             return Err(DecodeError::UnsupportedVersion { message, version });
         }
-        let mut c = Cursor::new(frame, at, ApiKey::Fetch.is_flexible(version));
+        let mut c = Cursor::new(frame, body_start, ApiKey::Fetch.is_flexible(version));
         let replica_id = if version <= 14 { c.i32()? } else { -1 };
         let (max_wait_ms, min_bytes, max_bytes) = (c.i32()?, c.i32()?, c.i32()?);
         let isolation_level = c.i8()?;
         let (session_id, session_epoch) = if version >= 7 { (c.i32()?, c.i32()?) } else { (0, -1) };
-        let topic_count = c.count(TOPIC_MIN)?;
+        let topic_count = c.count(TOPIC_BYTES_MIN)?;
         let mut fetch = Self {
             cluster_id: None,
             replica_id,
@@ -105,15 +105,15 @@ impl<'a> Fetch<'a> {
 
     /// Checks the partitions, and reads what stands behind them.
     fn parse_rest(&mut self) -> Result<(), DecodeError> {
-        let mut topics = self.walk(self.topics, self.topic_count);
-        while topics.step(partition)?.is_some() {}
-        let mut c = topics.at;
+        let mut topics = self.partition_iter(self.topics, self.topic_count);
+        while topics.try_next(read_partition)?.is_some() {}
+        let mut c = topics.cursor;
         if self.version >= 7 {
-            self.forgotten_count = c.count(TOPIC_MIN)?;
+            self.forgotten_count = c.count(TOPIC_BYTES_MIN)?;
             self.forgotten = c;
-            let mut forgotten = self.walk(c, self.forgotten_count);
-            while forgotten.step(forgotten_partition)?.is_some() {}
-            c = forgotten.at;
+            let mut forgotten = self.partition_iter(c, self.forgotten_count);
+            while forgotten.try_next(read_forgotten_partition)?.is_some() {}
+            c = forgotten.cursor;
         }
         if self.version >= 11 {
             self.rack_id = c.str()?;
@@ -127,33 +127,35 @@ impl<'a> Fetch<'a> {
                     self.replica_epoch = field.i64()?;
                     field.skip_tags()?;
                 }
-                _ => return Ok(Known::No),
+                _ => return Ok(TagOutcome::Skipped),
             }
-            Ok(Known::Yes)
+            Ok(TagOutcome::Parsed)
         })
     }
 
-    fn walk(&self, at: Cursor<'a>, topics_left: usize) -> Walk<'a> {
-        Walk { at, version: self.version, topics_left, topic: None }
+    fn partition_iter(&self, cursor: Cursor<'a>, topics_left: usize) -> PartitionIter<'a> {
+        PartitionIter { cursor, version: self.version, topics_left, topic: None }
     }
 
     /// The partitions asked for, in the order of the frame. In a session, only what changed.
     pub fn partitions(&self) -> impl Iterator<Item = FetchPartition<'a>> + use<'a> {
-        let mut walk = self.walk(self.topics, self.topic_count);
-        std::iter::from_fn(move || walk.step(partition).expect("parse has walked all of it"))
+        let mut iter = self.partition_iter(self.topics, self.topic_count);
+        std::iter::from_fn(move || {
+            iter.try_next(read_partition).expect("parse has walked all of it")
+        })
     }
 
     /// The partitions that the session is to forget.
     pub fn forgotten(&self) -> impl Iterator<Item = ForgottenPartition<'a>> + use<'a> {
-        let mut walk = self.walk(self.forgotten, self.forgotten_count);
+        let mut iter = self.partition_iter(self.forgotten, self.forgotten_count);
         std::iter::from_fn(move || {
-            walk.step(forgotten_partition).expect("parse has walked all of it")
+            iter.try_next(read_forgotten_partition).expect("parse has walked all of it")
         })
     }
 }
 
 /// Reads a partition to fetch.
-fn partition<'a>(
+fn read_partition<'a>(
     c: &mut Cursor<'a>,
     topic: TopicRef<'a>,
     version: i16,
@@ -173,15 +175,15 @@ fn partition<'a>(
         match tag {
             0 if version >= 17 => partition.replica_directory_id = field.uuid()?,
             1 if version >= 18 => partition.high_watermark = field.i64()?,
-            _ => return Ok(Known::No),
+            _ => return Ok(TagOutcome::Skipped),
         }
-        Ok(Known::Yes)
+        Ok(TagOutcome::Parsed)
     })?;
     Ok(partition)
 }
 
 /// Reads a partition to forget, which is a number.
-fn forgotten_partition<'a>(
+fn read_forgotten_partition<'a>(
     c: &mut Cursor<'a>,
     topic: TopicRef<'a>,
     _version: i16,
@@ -190,8 +192,8 @@ fn forgotten_partition<'a>(
 }
 
 /// Topics that hold partitions: the shape of both lists.
-struct Walk<'a> {
-    at: Cursor<'a>,
+struct PartitionIter<'a> {
+    cursor: Cursor<'a>,
     version: i16,
     topics_left: usize,
     /// The topic being walked, and how many of its partitions are left.
@@ -201,22 +203,22 @@ struct Walk<'a> {
 /// Reads one partition of a list.
 type ReadPartition<'a, T> = fn(&mut Cursor<'a>, TopicRef<'a>, i16) -> Result<T, DecodeError>;
 
-impl<'a> Walk<'a> {
-    fn step<T>(&mut self, read: ReadPartition<'a, T>) -> Result<Option<T>, DecodeError> {
+impl<'a> PartitionIter<'a> {
+    fn try_next<T>(&mut self, read: ReadPartition<'a, T>) -> Result<Option<T>, DecodeError> {
         loop {
             match self.topic {
-                Some((topic, left)) if left > 0 => {
-                    self.topic = Some((topic, left - 1));
-                    return read(&mut self.at, topic, self.version).map(Some);
+                Some((topic, remaining)) if remaining > 0 => {
+                    self.topic = Some((topic, remaining - 1));
+                    return read(&mut self.cursor, topic, self.version).map(Some);
                 }
                 Some(_) => {
-                    self.at.skip_tags()?;
+                    self.cursor.skip_tags()?;
                     self.topic = None;
                 }
                 None if self.topics_left > 0 => {
                     self.topics_left -= 1;
-                    let topic = self.at.topic(self.version)?;
-                    let partitions = self.at.count(size_of::<i32>())?;
+                    let topic = self.cursor.topic(self.version)?;
+                    let partitions = self.cursor.count(size_of::<i32>())?;
                     self.topic = Some((topic, partitions));
                 }
                 None => return Ok(None),

@@ -7,7 +7,7 @@ use super::cursor::Cursor;
 use crate::{ApiKey, DecodeError};
 
 /// The fewest bytes of a topic or partition: what a count is checked against.
-const ELEMENT_MIN: usize = 3;
+const ELEMENT_BYTES_MIN: usize = 3;
 
 /// A Produce request, versions 3 to 13, checked and ready to be walked.
 #[derive(Clone, Copy, Debug)]
@@ -36,60 +36,65 @@ pub struct ProducePartition<'a> {
 
 impl<'a> Produce<'a> {
     /// Reads the body that starts at `at` in `frame`; what follows it is let be, as by Kafka.
-    pub fn parse(frame: &'a [u8], at: usize, version: i16) -> Result<Self, DecodeError> {
+    pub fn parse(frame: &'a [u8], body_start: usize, version: i16) -> Result<Self, DecodeError> {
         if !ApiKey::Produce.versions().contains(&version) {
             let message = "ProduceRequest";
             return Err(DecodeError::UnsupportedVersion { message, version });
         }
-        let mut c = Cursor::new(frame, at, ApiKey::Produce.is_flexible(version));
+        let mut c = Cursor::new(frame, body_start, ApiKey::Produce.is_flexible(version));
         let transactional_id = c.str_opt()?;
         let (acks, timeout_ms) = (c.i16()?, c.i32()?);
-        let topic_count = c.count(ELEMENT_MIN)?;
+        let topic_count = c.count(ELEMENT_BYTES_MIN)?;
         let produce = Self { transactional_id, acks, timeout_ms, version, topics: c, topic_count };
-        let mut walk = produce.walk();
-        while walk.step()?.is_some() {}
-        walk.at.skip_tags()?;
+        let mut iter = produce.partition_iter();
+        while iter.try_next()?.is_some() {}
+        iter.cursor.skip_tags()?;
         Ok(produce)
     }
 
-    fn walk(&self) -> Walk<'a> {
-        Walk { at: self.topics, version: self.version, topics_left: self.topic_count, topic: None }
+    fn partition_iter(&self) -> PartitionIter<'a> {
+        PartitionIter {
+            cursor: self.topics,
+            version: self.version,
+            topics_left: self.topic_count,
+            topic: None,
+        }
     }
 
     /// The partitions, in the order of the frame.
     pub fn partitions(&self) -> impl Iterator<Item = ProducePartition<'a>> + use<'a> {
-        let mut walk = self.walk();
-        std::iter::from_fn(move || walk.step().expect("parse has walked the whole body"))
+        let mut iter = self.partition_iter();
+        std::iter::from_fn(move || iter.try_next().expect("parse has walked the whole body"))
     }
 }
 
-struct Walk<'a> {
-    at: Cursor<'a>,
+struct PartitionIter<'a> {
+    cursor: Cursor<'a>,
     version: i16,
     topics_left: usize,
     /// The topic being walked, and how many of its partitions are left.
     topic: Option<(TopicRef<'a>, usize)>,
 }
 
-impl<'a> Walk<'a> {
-    fn step(&mut self) -> Result<Option<ProducePartition<'a>>, DecodeError> {
+impl<'a> PartitionIter<'a> {
+    fn try_next(&mut self) -> Result<Option<ProducePartition<'a>>, DecodeError> {
         loop {
             match self.topic {
-                Some((topic, left)) if left > 0 => {
-                    let index = self.at.i32()?;
-                    let records = self.at.bytes_opt()?;
-                    self.at.skip_tags()?;
-                    self.topic = Some((topic, left - 1));
+                Some((topic, remaining)) if remaining > 0 => {
+                    let index = self.cursor.i32()?;
+                    let records = self.cursor.bytes_opt()?;
+                    self.cursor.skip_tags()?;
+                    self.topic = Some((topic, remaining - 1));
                     return Ok(Some(ProducePartition { topic, index, records }));
                 }
                 Some(_) => {
-                    self.at.skip_tags()?;
+                    self.cursor.skip_tags()?;
                     self.topic = None;
                 }
                 None if self.topics_left > 0 => {
                     self.topics_left -= 1;
-                    let topic = self.at.topic(self.version)?;
-                    self.topic = Some((topic, self.at.count(ELEMENT_MIN)?));
+                    let topic = self.cursor.topic(self.version)?;
+                    self.topic = Some((topic, self.cursor.count(ELEMENT_BYTES_MIN)?));
                 }
                 None => return Ok(None),
             }

@@ -27,10 +27,10 @@ impl Default for RealClock {
 impl Clock for RealClock {
     #[expect(clippy::disallowed_methods, reason = "this is the clock that everybody else asks")]
     fn wall_ms(&self) -> i64 {
-        let signed = |d: Duration| i64::try_from(d.as_millis()).unwrap_or(i64::MAX);
+        let to_millis = |d: Duration| i64::try_from(d.as_millis()).unwrap_or(i64::MAX);
         match SystemTime::now().duration_since(UNIX_EPOCH) {
-            Ok(since) => signed(since),
-            Err(before) => -signed(before.duration()),
+            Ok(elapsed) => to_millis(elapsed),
+            Err(error) => -to_millis(error.duration()),
         }
     }
 
@@ -40,11 +40,11 @@ impl Clock for RealClock {
 
     fn sleep_until(&self, tick: Duration) -> LocalFuture<()> {
         // Beyond what an instant can hold means never; 100 years is long enough.
-        let until = self
+        let deadline = self
             .start
             .checked_add(tick)
             .unwrap_or_else(|| self.start + Duration::from_secs(100 * 365 * 24 * 3600));
-        Box::pin(tokio::time::sleep_until(until.into()))
+        Box::pin(tokio::time::sleep_until(deadline.into()))
     }
 }
 
@@ -53,20 +53,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_sleep_ends_when_its_tick_is_reached() {
+    fn sleep_ends_when_its_tick_is_reached() {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
         runtime.block_on(async {
             let clock = RealClock::new();
-            let until = clock.tick() + Duration::from_millis(20);
-            clock.sleep_until(until).await;
-            assert!(clock.tick() >= until);
+            let deadline = clock.tick() + Duration::from_millis(20);
+            clock.sleep_until(deadline).await;
+            assert!(clock.tick() >= deadline);
             clock.sleep_until(Duration::ZERO).await;
             drop(clock.sleep_until(Duration::MAX));
         });
     }
 
     #[test]
-    fn the_wall_clock_is_in_this_century() {
+    fn wall_clock_is_plausible() {
         assert!(RealClock::new().wall_ms() > 1_600_000_000_000);
     }
 }

@@ -33,12 +33,14 @@ impl RealDisk {
 }
 
 /// Adds the path to an error, keeping its kind.
-fn at(path: &Path) -> impl FnOnce(io::Error) -> io::Error {
+fn with_path(path: &Path) -> impl FnOnce(io::Error) -> io::Error {
     move |error| {
-        let text = format!("{}: {error}", path.display());
+        let message = format!("{}: {error}", path.display());
         match Errno::from_io_error(&error) {
-            Some(Errno::MFILE | Errno::NFILE) => io::Error::new(error.kind(), TooManyFiles(text)),
-            _ => io::Error::new(error.kind(), text),
+            Some(Errno::MFILE | Errno::NFILE) => {
+                io::Error::new(error.kind(), TooManyFiles(message))
+            }
+            _ => io::Error::new(error.kind(), message),
         }
     }
 }
@@ -59,57 +61,57 @@ impl Disk for RealDisk {
                 options.write(true).create_new(true);
             }
         }
-        Ok(Arc::new(RealFile(DeferredClose::new(options.open(path).map_err(at(path))?))))
+        Ok(Arc::new(RealFile(DeferredClose::new(options.open(path).map_err(with_path(path))?))))
     }
 
     /// Reads to the end: pipes and the files in `/proc` and cgroups report a length of 0.
     #[expect(clippy::disallowed_methods, reason = "this is the disk that everybody else asks")]
     fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
-        fs::read(path).map_err(at(path))
+        fs::read(path).map_err(with_path(path))
     }
 
     #[expect(clippy::disallowed_methods, reason = "this is the disk that everybody else asks")]
     fn remove_file(&self, path: &Path) -> io::Result<()> {
-        fs::remove_file(path).map_err(at(path))
+        fs::remove_file(path).map_err(with_path(path))
     }
 
     fn remove_dir_all(&self, path: &Path) -> io::Result<()> {
         match fs::remove_dir_all(path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-            other => other.map_err(at(path)),
+            other => other.map_err(with_path(path)),
         }
     }
 
     #[expect(clippy::disallowed_methods, reason = "this is the disk that everybody else asks")]
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        fs::rename(from, to).map_err(at(from))
+        fs::rename(from, to).map_err(with_path(from))
     }
 
     fn exchange(&self, from: &Path, to: &Path) -> io::Result<()> {
         match platform::exchange(from, to) {
             Err(error) if error.kind() == io::ErrorKind::Unsupported => self.rename(from, to),
-            exchanged => exchanged.map_err(at(from)),
+            result => result.map_err(with_path(from)),
         }
     }
 
     fn link(&self, file: &dyn File, path: &Path) -> io::Result<()> {
         let descriptor = file.descriptor().ok_or(io::ErrorKind::Unsupported)?;
-        platform::link(descriptor.as_raw_fd(), path).map_err(at(path))
+        platform::link(descriptor.as_raw_fd(), path).map_err(with_path(path))
     }
 
     fn create_dir_all(&self, path: &Path) -> io::Result<()> {
-        fs::create_dir_all(path).map_err(at(path))
+        fs::create_dir_all(path).map_err(with_path(path))
     }
 
     fn read_dir(&self, path: &Path) -> io::Result<Vec<DirEntry>> {
         let mut entries = Vec::new();
-        for entry in fs::read_dir(path).map_err(at(path))? {
-            let entry = entry.map_err(at(path))?;
+        for entry in fs::read_dir(path).map_err(with_path(path))? {
+            let entry = entry.map_err(with_path(path))?;
             let metadata = match entry.metadata() {
                 Ok(metadata) => metadata,
                 // Removed while we were listing.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
-                Err(error) => return Err(at(&entry.path())(error)),
+                Err(error) => return Err(with_path(&entry.path())(error)),
             };
             let is_dir = metadata.is_dir();
             entries.push(DirEntry {
@@ -128,16 +130,16 @@ impl Disk for RealDisk {
 
     #[expect(clippy::disallowed_methods, reason = "this is the disk that everybody else asks")]
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
-        fs::File::open(path).and_then(|folder| folder.sync_all()).map_err(at(path))
+        fs::File::open(path).and_then(|dir| dir.sync_all()).map_err(with_path(path))
     }
 
     #[expect(clippy::disallowed_methods, reason = "this is the disk that everybody else asks")]
     fn sync_volume(&self, path: &Path) -> io::Result<()> {
-        fs::File::open(path).and_then(|folder| platform::sync_volume(&folder)).map_err(at(path))
+        fs::File::open(path).and_then(|dir| platform::sync_volume(&dir)).map_err(with_path(path))
     }
 
     fn space(&self, path: &Path) -> io::Result<Space> {
-        let volume = rustix::fs::statvfs(path).map_err(|errno| at(path)(errno.into()))?;
+        let volume = rustix::fs::statvfs(path).map_err(|errno| with_path(path)(errno.into()))?;
         let reserved = volume.f_bfree.saturating_sub(volume.f_bavail);
         Ok(Space {
             total: volume.f_blocks.saturating_sub(reserved).saturating_mul(volume.f_frsize),
@@ -152,20 +154,21 @@ impl Disk for RealDisk {
             .create(true)
             .truncate(false)
             .open(path)
-            .map_err(at(path))?;
-        let taken = rustix::fs::flock(&file, rustix::fs::FlockOperation::NonBlockingLockExclusive);
-        if let Err(errno) = taken {
+            .map_err(with_path(path))?;
+        let lock_result =
+            rustix::fs::flock(&file, rustix::fs::FlockOperation::NonBlockingLockExclusive);
+        if let Err(errno) = lock_result {
             let error = io::Error::from(errno);
             if error.kind() != io::ErrorKind::WouldBlock {
-                return Err(at(path)(error));
+                return Err(with_path(path)(error));
             }
             let mut owner = String::new();
             let owner = match (&mut file).take(20).read_to_string(&mut owner) {
                 Ok(_) if !owner.trim().is_empty() => format!("process {}", owner.trim()),
                 Ok(_) | Err(_) => "another process".to_owned(),
             };
-            let text = format!("{}: locked by {owner}", path.display());
-            return Err(io::Error::new(io::ErrorKind::WouldBlock, text));
+            let message = format!("{}: locked by {owner}", path.display());
+            return Err(io::Error::new(io::ErrorKind::WouldBlock, message));
         }
         // The number helps the next one who finds the lock taken; the lock holds without it, also on
         // a full disk.
@@ -196,29 +199,29 @@ impl File for RealFile {
     fn write_all_at(&self, buffers: &[IoSlice<'_>], mut offset: u64) -> io::Result<()> {
         // The first buffer not written whole, and how much of it was.
         let mut next = 0;
-        let mut done = 0;
+        let mut consumed = 0;
         while next < buffers.len() {
-            if buffers[next].len() == done {
+            if buffers[next].len() == consumed {
                 next += 1;
-                done = 0;
+                consumed = 0;
                 continue;
             }
-            let written = if done > 0 {
+            let written = if consumed > 0 {
                 // The rest of a buffer that was cut: rare, so one call of its own is fine.
                 rustix::io::retry_on_intr(|| {
-                    rustix::io::pwrite(&*self.0, &buffers[next][done..], offset)
+                    rustix::io::pwrite(&*self.0, &buffers[next][consumed..], offset)
                 })
             } else {
-                let round = &buffers[next..buffers.len().min(next + IOV_MAX)];
-                rustix::io::retry_on_intr(|| rustix::io::pwritev(&*self.0, round, offset))
+                let slices = &buffers[next..buffers.len().min(next + IOV_MAX)];
+                rustix::io::retry_on_intr(|| rustix::io::pwritev(&*self.0, slices, offset))
             }?;
             if written == 0 {
                 return Err(io::ErrorKind::WriteZero.into());
             }
             offset += written as u64;
-            done += written;
-            while next < buffers.len() && done >= buffers[next].len() {
-                done -= buffers[next].len();
+            consumed += written;
+            while next < buffers.len() && consumed >= buffers[next].len() {
+                consumed -= buffers[next].len();
                 next += 1;
             }
         }
@@ -244,8 +247,8 @@ impl File for RealFile {
 
     fn modified_ms(&self) -> io::Result<i64> {
         let modified = self.0.metadata()?.modified()?;
-        let since = modified.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-        Ok(i64::try_from(since.as_millis()).unwrap_or(i64::MAX))
+        let since_epoch = modified.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+        Ok(i64::try_from(since_epoch.as_millis()).unwrap_or(i64::MAX))
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
@@ -256,15 +259,15 @@ impl File for RealFile {
         if len == 0 {
             return Ok(());
         }
-        platform::reserve(&self.0, len)
+        platform::preallocate(&self.0, len)
     }
 
     fn sync_data(&self) -> io::Result<()> {
         self.0.sync_data()
     }
 
-    fn forget_cached(&self, offset: u64, len: u64) {
-        platform::forget(&self.0, offset, len);
+    fn drop_cached(&self, offset: u64, len: u64) {
+        platform::drop_cached(&self.0, offset, len);
     }
 
     fn is_resident(&self, offset: u64, len: u64) -> bool {
@@ -281,14 +284,14 @@ mod tests {
     use super::*;
     use crate::disk::is_full;
 
-    fn disk(folder: &Path) -> RealDisk {
-        RealDisk::new(folder.join("boot_id"))
+    fn disk(dir: &Path) -> RealDisk {
+        RealDisk::new(dir.join("boot_id"))
     }
 
     #[test]
-    fn buffers_are_written_one_after_the_other_however_many_there_are() {
-        let folder = tempfile::tempdir().unwrap();
-        let file = disk(folder.path()).open(&folder.path().join("f"), OpenMode::CreateNew).unwrap();
+    fn vectored_write_handles_any_number_of_buffers() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = disk(dir.path()).open(&dir.path().join("f"), OpenMode::CreateNew).unwrap();
         let parts: Vec<Vec<u8>> =
             (0..3000_u32).map(|n| n.to_le_bytes()[..(n % 5) as usize].to_vec()).collect();
         let slices: Vec<IoSlice<'_>> = parts.iter().map(|part| IoSlice::new(part)).collect();
@@ -296,38 +299,38 @@ mod tests {
         file.sync_data().unwrap();
         let expected: Vec<u8> = [vec![0; 7], parts.concat()].concat();
         assert_eq!(file.len().unwrap(), expected.len() as u64);
-        let mut found = vec![1; expected.len()];
-        file.read_exact_at(&mut found, 0).unwrap();
-        assert_eq!(found, expected);
-        assert_eq!(file.read_at_nowait(&mut found[..10], expected.len() as u64).unwrap(), 0);
+        let mut actual = vec![1; expected.len()];
+        file.read_exact_at(&mut actual, 0).unwrap();
+        assert_eq!(actual, expected);
+        assert_eq!(file.read_at_nowait(&mut actual[..10], expected.len() as u64).unwrap(), 0);
     }
 
     #[test]
-    fn reserving_leaves_the_length_alone() {
-        let folder = tempfile::tempdir().unwrap();
-        let file = disk(folder.path()).open(&folder.path().join("f"), OpenMode::Create).unwrap();
+    fn preallocation_does_not_change_the_length() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = disk(dir.path()).open(&dir.path().join("f"), OpenMode::Create).unwrap();
         file.preallocate(1 << 20).unwrap();
-        file.forget_cached(0, 1 << 20);
+        file.drop_cached(0, 1 << 20);
         assert!(file.is_empty().unwrap());
     }
 
     #[test]
-    fn a_file_is_replaced_by_one_that_takes_the_blocks_of_the_one_before() {
-        let folder = tempfile::tempdir().unwrap();
-        let (disk, path) = (disk(folder.path()), folder.path().join("f"));
+    fn replace_keeps_the_previous_version_for_its_blocks() {
+        let dir = tempfile::tempdir().unwrap();
+        let (disk, path) = (disk(dir.path()), dir.path().join("f"));
         for text in ["one", "two and more", "3"] {
             disk.replace(&path, text.as_bytes()).unwrap();
             assert_eq!(disk.read(&path).unwrap(), text.as_bytes());
         }
-        assert_eq!(disk.read(&folder.path().join("f.tmp")).unwrap(), b"two and more");
-        assert!(disk.exchange(&path, &folder.path().join("none")).is_err());
+        assert_eq!(disk.read(&dir.path().join("f.tmp")).unwrap(), b"two and more");
+        assert!(disk.exchange(&path, &dir.path().join("none")).is_err());
     }
 
     #[test]
-    fn a_taken_lock_names_its_owner_and_is_free_again_after_the_guard() {
-        let folder = tempfile::tempdir().unwrap();
-        let disk = disk(folder.path());
-        let path = folder.path().join(".lock");
+    fn held_lock_names_its_owner_and_is_released_on_drop() {
+        let dir = tempfile::tempdir().unwrap();
+        let disk = disk(dir.path());
+        let path = dir.path().join(".lock");
         let guard = disk.lock(&path).unwrap();
         let error = disk.lock(&path).map(|_| ()).unwrap_err();
         assert_eq!(error.kind(), io::ErrorKind::WouldBlock);
@@ -337,66 +340,66 @@ mod tests {
     }
 
     #[test]
-    fn a_small_file_is_replaced_whole() {
-        let folder = tempfile::tempdir().unwrap();
-        let disk = disk(folder.path());
-        let path = folder.path().join("checkpoint");
+    fn write_atomic_replaces_the_whole_file() {
+        let dir = tempfile::tempdir().unwrap();
+        let disk = disk(dir.path());
+        let path = dir.path().join("checkpoint");
         disk.write_atomic(&path, b"a longer text").unwrap();
         disk.write_atomic(&path, b"short").unwrap();
         assert_eq!(disk.read(&path).unwrap(), b"short");
-        let names = disk.read_dir(folder.path()).unwrap();
+        let names = disk.read_dir(dir.path()).unwrap();
         assert_eq!(names, [DirEntry { name: "checkpoint".to_owned(), is_dir: false, len: 5 }]);
     }
 
     #[test]
-    fn an_error_names_the_path_and_keeps_its_kind() {
-        let folder = tempfile::tempdir().unwrap();
-        let disk = disk(folder.path());
-        let path = folder.path().join("missing");
+    fn error_names_the_path_and_keeps_its_kind() {
+        let dir = tempfile::tempdir().unwrap();
+        let disk = disk(dir.path());
+        let path = dir.path().join("missing");
         let error = disk.open(&path, OpenMode::Read).map(|_| ()).unwrap_err();
         assert_eq!(error.kind(), io::ErrorKind::NotFound);
         assert!(error.to_string().contains("missing"), "{error}");
         disk.remove_dir_all(&path).unwrap();
-        assert!(disk.space(folder.path()).unwrap().total > 0);
-        assert_eq!(disk.boot_id(folder.path()), None);
-        disk.write_atomic(&folder.path().join("boot_id"), b"7d\n").unwrap();
-        assert_eq!(disk.boot_id(folder.path()).as_deref(), Some("7d"));
+        assert!(disk.space(dir.path()).unwrap().total > 0);
+        assert_eq!(disk.boot_id(dir.path()), None);
+        disk.write_atomic(&dir.path().join("boot_id"), b"7d\n").unwrap();
+        assert_eq!(disk.boot_id(dir.path()).as_deref(), Some("7d"));
     }
 
     #[test]
-    fn who_has_too_many_files_open_waits_as_for_room() {
-        let of = |errno: Errno| at(Path::new("/data/0.index"))(errno.into());
+    fn too_many_open_files_is_retryable_like_a_full_disk() {
+        let error_for = |errno: Errno| with_path(Path::new("/data/0.index"))(errno.into());
         for errno in [Errno::MFILE, Errno::NFILE, Errno::NOSPC, Errno::DQUOT] {
-            let error = of(errno);
+            let error = error_for(errno);
             assert!(is_full(&error), "{error}");
             assert!(error.to_string().starts_with("/data/0.index: "), "{error}");
         }
-        assert!(!is_full(&of(Errno::IO)));
+        assert!(!is_full(&error_for(Errno::IO)));
         // A sync that found no room is final. One that found no descriptor has not begun.
-        assert!(is_full(&io::Error::other(of(Errno::MFILE))));
-        assert!(!is_full(&io::Error::other(of(Errno::NOSPC))));
+        assert!(is_full(&io::Error::other(error_for(Errno::MFILE))));
+        assert!(!is_full(&io::Error::other(error_for(Errno::NOSPC))));
     }
 
     #[test]
     #[cfg(target_os = "linux")]
-    fn an_open_file_can_have_many_names() {
-        let folder = tempfile::tempdir().unwrap();
-        let disk = disk(folder.path());
-        let [one, two] = ["one", "two"].map(|name| folder.path().join(name));
-        let file = disk.open(&one, OpenMode::CreateNew).unwrap();
+    fn open_file_can_be_hard_linked() {
+        let dir = tempfile::tempdir().unwrap();
+        let disk = disk(dir.path());
+        let [original, link_path] = ["one", "two"].map(|name| dir.path().join(name));
+        let file = disk.open(&original, OpenMode::CreateNew).unwrap();
         file.write_all_at(&[IoSlice::new(b"same")], 0).unwrap();
-        disk.remove_file(&one).unwrap_or_default();
-        assert!(disk.link(&*file, &two).is_err(), "it has no name left");
-        let file = disk.open(&one, OpenMode::CreateNew).unwrap();
+        disk.remove_file(&original).unwrap_or_default();
+        assert!(disk.link(&*file, &link_path).is_err(), "it has no name left");
+        let file = disk.open(&original, OpenMode::CreateNew).unwrap();
         file.write_all_at(&[IoSlice::new(b"same")], 0).unwrap();
-        disk.link(&*file, &two).unwrap();
-        assert_eq!(disk.read(&two).unwrap(), b"same");
-        assert_eq!(disk.link(&*file, &two).unwrap_err().kind(), io::ErrorKind::AlreadyExists);
+        disk.link(&*file, &link_path).unwrap();
+        assert_eq!(disk.read(&link_path).unwrap(), b"same");
+        assert_eq!(disk.link(&*file, &link_path).unwrap_err().kind(), io::ErrorKind::AlreadyExists);
     }
 
     #[test]
     #[cfg(target_os = "linux")]
-    fn a_file_that_reports_no_length_is_read_to_its_end() {
+    fn file_that_reports_zero_length_is_read_to_its_end() {
         let read = disk(Path::new(".")).read(Path::new("/proc/sys/kernel/ostype"));
         assert_eq!(read.unwrap(), b"Linux\n");
     }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use rustix::fs::{Advice, AtFlags, CWD, FallocateFlags, RenameFlags};
 use rustix::io::{Errno, ReadWriteFlags};
 
-use crate::tasks::Usage;
+use crate::tasks::ResourceUsage;
 
 /// Reads what the page cache holds at `offset`; `WouldBlock` if it holds nothing there.
 pub(super) fn read_cached(file: &File, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
@@ -29,7 +29,7 @@ pub(super) fn read_cached(file: &File, buffer: &mut [u8], offset: u64) -> io::Re
 }
 
 /// Reserves blocks for the first `len` bytes and leaves the length alone.
-pub(super) fn reserve(file: &File, len: u64) -> io::Result<()> {
+pub(super) fn preallocate(file: &File, len: u64) -> io::Result<()> {
     match rustix::io::retry_on_intr(|| {
         rustix::fs::fallocate(file, FallocateFlags::KEEP_SIZE, 0, len)
     }) {
@@ -44,7 +44,7 @@ pub(super) fn exchange(from: &Path, to: &Path) -> io::Result<()> {
         Err(Errno::INVAL | Errno::NOSYS | Errno::OPNOTSUPP) => {
             Err(io::ErrorKind::Unsupported.into())
         }
-        exchanged => Ok(exchanged?),
+        result => Ok(result?),
     }
 }
 
@@ -60,7 +60,7 @@ pub(super) fn sync_volume(file: &File) -> io::Result<()> {
 }
 
 /// Kinds of file systems, as `statfs` numbers them, that keep their data on another machine.
-const REMOTE: [u32; 9] = [
+const NETWORK_FS_TYPES: [u32; 9] = [
     0x6969,      // NFS
     0x517B,      // SMB
     0xFE53_4D42, // SMB 2 and 3
@@ -74,12 +74,13 @@ const REMOTE: [u32; 9] = [
 
 /// Whether the volume that holds `path` lies on another machine, as far as the kernel can tell (FUSE does not).
 pub(super) fn is_remote(path: &Path) -> bool {
-    let kind = rustix::fs::statfs(path).ok().and_then(|volume| u32::try_from(volume.f_type).ok());
-    kind.is_some_and(|kind| REMOTE.contains(&kind))
+    let fs_type =
+        rustix::fs::statfs(path).ok().and_then(|volume| u32::try_from(volume.f_type).ok());
+    fs_type.is_some_and(|fs_type| NETWORK_FS_TYPES.contains(&fs_type))
 }
 
 /// Tells the page cache that a range will not be wanted again.
-pub(super) fn forget(file: &File, offset: u64, len: u64) {
+pub(super) fn drop_cached(file: &File, offset: u64, len: u64) {
     if let Some(len) = NonZeroU64::new(len) {
         // A hint: whether it was taken changes nothing that we could act on.
         let _ = rustix::fs::fadvise(file, offset, Some(len), Advice::DontNeed);
@@ -87,34 +88,34 @@ pub(super) fn forget(file: &File, offset: u64, len: u64) {
 }
 
 /// What this process takes of the machine; `None` without `/proc`.
-pub(super) fn usage() -> Option<Usage> {
+pub(super) fn usage() -> Option<ResourceUsage> {
     /// In these ticks the kernel tells CPU time, whatever it counts in itself.
     const TICK_MS: u64 = 10;
-    let number_behind = |file: &str, name: &str| -> Option<u64> {
+    let number_after = |file: &str, name: &str| -> Option<u64> {
         let text = read_to_string(file).ok()?;
         let rest = text.lines().find_map(|line| line.strip_prefix(name))?;
         rest.split_whitespace().next()?.parse().ok()
     };
     let stat = read_to_string("/proc/self/stat").ok()?;
     // The program's name stands in parentheses, and may hold anything. Behind it, these are the 12th and the 13th.
-    let (_, facts) = stat.rsplit_once(')')?;
-    let ticks = facts.split_whitespace().skip(11).take(2).map(str::parse::<u64>);
+    let (_, fields) = stat.rsplit_once(')')?;
+    let ticks = fields.split_whitespace().skip(11).take(2).map(str::parse::<u64>);
     let ticks = ticks.sum::<Result<u64, _>>().ok()?;
-    Some(Usage {
-        resident_bytes: number_behind("/proc/self/status", "VmRSS:")? << 10,
+    Some(ResourceUsage {
+        resident_bytes: number_after("/proc/self/status", "VmRSS:")? << 10,
         cpu: Duration::from_millis(ticks * TICK_MS),
         open_files: open_files().ok()?,
         // It may be `unlimited`.
-        open_files_max: number_behind("/proc/self/limits", "Max open files").unwrap_or(u64::MAX),
+        open_files_max: number_after("/proc/self/limits", "Max open files").unwrap_or(u64::MAX),
     })
 }
 
 /// Since Linux 6.2 it is the size of their folder; to list ten thousand would take longer than all the rest of a scrape.
 fn open_files() -> io::Result<u64> {
-    const FOLDER: &str = "/proc/self/fd";
-    Ok(match rustix::fs::stat(FOLDER)?.st_size {
+    const FD_DIR: &str = "/proc/self/fd";
+    Ok(match rustix::fs::stat(FD_DIR)?.st_size {
         // But for the folder itself.
-        0 => (read_dir(FOLDER)?.count() as u64).saturating_sub(1),
+        0 => (read_dir(FD_DIR)?.count() as u64).saturating_sub(1),
         count => count.unsigned_abs(),
     })
 }
@@ -176,14 +177,15 @@ mod tests {
 
     #[test]
     #[expect(clippy::disallowed_methods, reason = "a device, not a file of ours")]
-    fn a_process_is_told_what_it_takes() {
+    fn usage_reports_memory_open_files_and_cpu_time() {
         let before = usage().unwrap();
         assert!((1u64 << 16..1 << 40).contains(&before.resident_bytes), "{before:?}");
         assert!((1..=before.open_files_max).contains(&before.open_files), "{before:?}");
         // Other tests open and close a few meanwhile.
         let files: Vec<File> = (0..500).map(|_| File::open("/dev/null").unwrap()).collect();
-        let off = usage().unwrap().open_files.abs_diff(before.open_files + files.len() as u64);
-        assert!(off < 250, "{before:?}, {:?}", usage());
+        let deviation =
+            usage().unwrap().open_files.abs_diff(before.open_files + files.len() as u64);
+        assert!(deviation < 250, "{before:?}, {:?}", usage());
         // To look takes time as well.
         assert!((0..100_000).any(|_| usage().unwrap().cpu > before.cpu), "{before:?}");
     }

@@ -13,9 +13,9 @@ use crate::World;
 
 mod clock;
 mod deferred_close;
-mod dice;
 mod disk;
 mod net;
+mod rng;
 mod tasks;
 
 #[cfg(target_os = "linux")]
@@ -28,9 +28,9 @@ mod portable;
 use portable as platform;
 
 pub use clock::RealClock;
-pub use dice::RealDice;
 pub use disk::RealDisk;
 pub use net::RealNet;
+pub use rng::RealRng;
 pub use tasks::{POOL_QUEUE_MAX, POOL_THREADS_MAX, RealTasks};
 
 /// What a real world is made from. [`Default`] suits a machine that does nothing else.
@@ -51,7 +51,7 @@ impl Default for RealOptions {
 impl World {
     /// The real world. Its monotonic clock starts now.
     pub fn real(options: RealOptions) -> Self {
-        allow_open_files();
+        raise_open_file_limit();
         let cores = options
             .cores
             .unwrap_or_else(|| std::thread::available_parallelism().map_or(1, NonZeroUsize::get));
@@ -59,7 +59,7 @@ impl World {
             clock: Arc::new(RealClock::new()),
             disk: Arc::new(RealDisk::new(options.boot_id_path)),
             net: Arc::new(RealNet::new()),
-            dice: Arc::new(RealDice::new()),
+            rng: Arc::new(RealRng::new()),
             tasks: Arc::new(RealTasks::new(cores)),
         }
     }
@@ -67,11 +67,11 @@ impl World {
 
 /// Lets this process have as many files open as the system allows it. Shells and containers begin with a thousand, for the
 /// sake of old programs, and each connection takes one, as does each partition that is written to.
-fn allow_open_files() {
+fn raise_open_file_limit() {
     /// macOS names no maximum, and takes no more.
-    const ENOUGH: u64 = 10_240;
+    const FALLBACK_LIMIT: u64 = 10_240;
     let limit = getrlimit(Resource::Nofile);
-    let current = limit.maximum.or(limit.current.map(|few| few.max(ENOUGH)));
+    let current = limit.maximum.or(limit.current.map(|soft_limit| soft_limit.max(FALLBACK_LIMIT)));
     // If it is refused, all stays as it was.
     let _ = setrlimit(Resource::Nofile, Rlimit { current, ..limit });
 }
@@ -81,11 +81,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_process_may_open_as_many_files_as_it_is_allowed() {
+    fn open_file_limit_is_raised_to_the_hard_limit() {
         let maximum = getrlimit(Resource::Nofile).maximum.expect("Linux has one");
-        let less = Rlimit { current: Some(maximum - 1), maximum: Some(maximum) };
-        setrlimit(Resource::Nofile, less).unwrap();
-        allow_open_files();
+        let lowered = Rlimit { current: Some(maximum - 1), maximum: Some(maximum) };
+        setrlimit(Resource::Nofile, lowered).unwrap();
+        raise_open_file_limit();
         assert_eq!(getrlimit(Resource::Nofile).current, Some(maximum));
     }
 }

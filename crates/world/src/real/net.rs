@@ -29,12 +29,15 @@ impl RealNet {
 
 impl Net for RealNet {
     fn listen(&self, mut address: SocketAddr, backlog: i32) -> io::Result<Box<dyn Listener>> {
-        let named = |error: io::Error| {
+        let with_address = |error: io::Error| {
             io::Error::new(error.kind(), format!("cannot listen on {address}: {error}"))
         };
-        let listener = bind(address, backlog).map_err(named)?;
+        let listener = bind(address, backlog).map_err(with_address)?;
         address.set_port(listener.local_addr()?.port());
-        Ok(Box::new(RealListener { local: address, socket: Registration::Idle(Some(listener)) }))
+        Ok(Box::new(RealListener {
+            local: address,
+            socket: Registration::Unregistered(Some(listener)),
+        }))
     }
 
     fn resolve(&self, host: &str) -> io::Result<Vec<IpAddr>> {
@@ -57,9 +60,9 @@ impl Net for RealNet {
 /// A bound, listening, non-blocking socket. `0.0.0.0` is every address of this machine, those of IPv6 as well if it has any.
 fn bind(address: SocketAddr, backlog: i32) -> io::Result<TcpListener> {
     if address.ip() == Ipv4Addr::UNSPECIFIED
-        && let Ok(both) = bind_to((Ipv6Addr::UNSPECIFIED, address.port()).into(), backlog)
+        && let Ok(dual_stack) = bind_to((Ipv6Addr::UNSPECIFIED, address.port()).into(), backlog)
     {
-        return Ok(both);
+        return Ok(dual_stack);
     }
     bind_to(address, backlog)
 }
@@ -94,20 +97,20 @@ const SOCKET_FLAGS: SocketFlags = SocketFlags::empty();
 /// before there are shards.
 enum Registration {
     /// Not polled yet. `None` only after joining failed.
-    Idle(Option<TcpListener>),
-    Live(tokio::net::TcpListener),
+    Unregistered(Option<TcpListener>),
+    Registered(tokio::net::TcpListener),
 }
 
 impl Registration {
     /// The registered socket; joins the calling shard's reactor if this is the first poll.
-    fn live(&mut self) -> io::Result<&mut tokio::net::TcpListener> {
-        if let Self::Idle(socket) = self {
+    fn register(&mut self) -> io::Result<&mut tokio::net::TcpListener> {
+        if let Self::Unregistered(socket) = self {
             let socket = socket.take().ok_or(io::ErrorKind::NotConnected)?;
-            *self = Self::Live(tokio::net::TcpListener::from_std(socket)?);
+            *self = Self::Registered(tokio::net::TcpListener::from_std(socket)?);
         }
         match self {
-            Self::Live(live) => Ok(live),
-            Self::Idle(_) => unreachable!("it was made live above"),
+            Self::Registered(listener) => Ok(listener),
+            Self::Unregistered(_) => unreachable!("it was made live above"),
         }
     }
 }
@@ -123,7 +126,7 @@ impl Listener for RealListener {
     }
 
     fn poll_accept(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<Box<dyn Incoming>>> {
-        let socket = self.socket.live()?;
+        let socket = self.socket.register()?;
         loop {
             let accepted = ready!(socket.poll_accept(cx));
             match accepted.and_then(|(stream, peer)| Ok((stream.into_std()?, peer))) {
@@ -205,9 +208,9 @@ impl Stream for RealStream {
         }
     }
 
-    fn move_here(&mut self) -> io::Result<()> {
-        let copy = self.socket.as_fd().try_clone_to_owned()?;
-        self.socket = tokio::net::TcpStream::from_std(copy.into())?;
+    fn move_to_current_shard(&mut self) -> io::Result<()> {
+        let duplicate = self.socket.as_fd().try_clone_to_owned()?;
+        self.socket = tokio::net::TcpStream::from_std(duplicate.into())?;
         Ok(())
     }
 
@@ -221,9 +224,9 @@ impl Stream for RealStream {
         }
     }
 
-    fn reset_when_dropped(&self, resets: bool) {
+    fn set_reset_on_close(&self, reset: bool) {
         // If that cannot be set, it ends in the other way.
-        let _ = sockopt::set_socket_linger(&self.socket, resets.then_some(Duration::ZERO));
+        let _ = sockopt::set_socket_linger(&self.socket, reset.then_some(Duration::ZERO));
     }
 }
 
@@ -277,20 +280,20 @@ mod tests {
     use crate::tasks::{Tasks, spawn_local};
 
     #[test]
-    fn no_more_connections_wait_than_the_backlog_allows() {
-        let waiting = |backlog| {
+    fn backlog_limits_queued_connections() {
+        let queued_connections = |backlog| {
             let listener = RealNet::new().listen("127.0.0.1:0".parse().unwrap(), backlog).unwrap();
             let connect =
                 |_| TcpStream::connect_timeout(&listener.local(), Duration::from_millis(200)).ok();
             (0..5).map_while(connect).count()
         };
-        assert_eq!(waiting(16), 5);
+        assert_eq!(queued_connections(16), 5);
         // Linux lets one more in than it is told to.
-        assert!((1..=2).contains(&waiting(1)));
+        assert!((1..=2).contains(&queued_connections(1)));
     }
 
     #[test]
-    fn every_address_is_one_of_both_families() {
+    fn wildcard_address_accepts_ipv4_and_ipv6() {
         let mut listener = RealNet::new().listen("0.0.0.0:0".parse().unwrap(), 16).unwrap();
         let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build().unwrap();
         for host in [IpAddr::from(Ipv4Addr::LOCALHOST), IpAddr::from(Ipv6Addr::LOCALHOST)] {
@@ -315,7 +318,7 @@ mod tests {
         io::Write::write_all(&mut listener.accept().unwrap().0, &[7]).unwrap();
         drop(first);
         runtime().block_on(async {
-            stream.move_here().unwrap();
+            stream.move_to_current_shard().unwrap();
             assert_eq!(stream.read_u8().await.unwrap(), 7);
         });
         // Linux doubles them.
@@ -332,18 +335,18 @@ mod tests {
         let net = RealNet::new();
         let mut listener = net.listen("127.0.0.1:0".parse().unwrap(), 16).unwrap();
         let port = listener.local().port();
-        let taken = net.listen(listener.local(), 16).map(|_| ()).unwrap_err();
-        assert_eq!(taken.kind(), io::ErrorKind::AddrInUse);
-        assert!(taken.to_string().contains(&format!("127.0.0.1:{port}")), "{taken}");
+        let error = net.listen(listener.local(), 16).map(|_| ()).unwrap_err();
+        assert_eq!(error.kind(), io::ErrorKind::AddrInUse);
+        assert!(error.to_string().contains(&format!("127.0.0.1:{port}")), "{error}");
 
         let tasks = crate::real::RealTasks::new(2);
-        let (hand_over, handed_over) = tokio::sync::oneshot::channel();
+        let (incoming_tx, incoming_rx) = tokio::sync::oneshot::channel();
         let acceptor = tasks.start_shard(
             "acceptor".to_owned(),
             Box::new(move || {
                 Box::pin(async move {
                     let incoming = poll_fn(|cx| listener.poll_accept(cx)).await.unwrap();
-                    assert!(hand_over.send(incoming).is_ok());
+                    assert!(incoming_tx.send(incoming).is_ok());
                 })
             }),
         );
@@ -351,7 +354,7 @@ mod tests {
             "server".to_owned(),
             Box::new(move || {
                 Box::pin(async move {
-                    let incoming = handed_over.await.unwrap();
+                    let incoming = incoming_rx.await.unwrap();
                     let peer = incoming.peer();
                     let mut stream = incoming.open().unwrap();
                     assert_eq!(stream.peer(), peer);

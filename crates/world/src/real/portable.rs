@@ -6,7 +6,7 @@ use std::os::fd::BorrowedFd;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
-use crate::tasks::Usage;
+use crate::tasks::ResourceUsage;
 
 /// Reads at `offset`. There is no way to ask only the page cache, and a laptop's disk is quick.
 pub(super) fn read_cached(file: &File, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
@@ -15,7 +15,7 @@ pub(super) fn read_cached(file: &File, buffer: &mut [u8], offset: u64) -> io::Re
 
 /// Reserving is a hint, which is not taken here.
 #[expect(clippy::unnecessary_wraps, reason = "the twin on Linux can fail")]
-pub(super) fn reserve(_file: &File, _len: u64) -> io::Result<()> {
+pub(super) fn preallocate(_file: &File, _len: u64) -> io::Result<()> {
     Ok(())
 }
 
@@ -40,10 +40,10 @@ pub(super) fn is_remote(_path: &Path) -> bool {
 }
 
 /// Forgetting is a hint, which is not taken here.
-pub(super) fn forget(_file: &File, _offset: u64, _len: u64) {}
+pub(super) fn drop_cached(_file: &File, _offset: u64, _len: u64) {}
 
 /// There is no call for all of it.
-pub(super) fn usage() -> Option<Usage> {
+pub(super) fn usage() -> Option<ResourceUsage> {
     None
 }
 
@@ -75,7 +75,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_portable_calls_answer_as_the_linux_ones_do() {
+    fn portable_functions_follow_the_linux_contracts() {
         let mut random = [0; 64];
         fill_random(&mut random).unwrap();
         assert_ne!(random, [0; 64]);
@@ -83,13 +83,13 @@ mod tests {
         assert_eq!(usage(), None);
         let file = tempfile::tempfile().unwrap();
         file.write_all_at(b"abc", 0).unwrap();
-        reserve(&file, 100).unwrap();
-        forget(&file, 0, 3);
+        preallocate(&file, 100).unwrap();
+        drop_cached(&file, 0, 3);
         assert_eq!(sync_volume(&file).unwrap_err().kind(), io::ErrorKind::Unsupported);
-        let refused = link(0, Path::new("/a")).unwrap_err();
-        assert_eq!(refused.kind(), io::ErrorKind::Unsupported);
-        let refused = exchange(Path::new("/a"), Path::new("/b")).unwrap_err();
-        assert_eq!(refused.kind(), io::ErrorKind::Unsupported);
+        let error = link(0, Path::new("/a")).unwrap_err();
+        assert_eq!(error.kind(), io::ErrorKind::Unsupported);
+        let error = exchange(Path::new("/a"), Path::new("/b")).unwrap_err();
+        assert_eq!(error.kind(), io::ErrorKind::Unsupported);
         let mut read = [0; 2];
         assert_eq!(read_cached(&file, &mut read, 1).unwrap(), 2);
         assert_eq!(&read, b"bc");

@@ -9,7 +9,7 @@ use std::thread::{self, JoinHandle};
 
 use super::platform;
 use crate::clock::LocalFuture;
-use crate::tasks::{Pool, ShardHandle, Tasks, Usage};
+use crate::tasks::{Pool, ResourceUsage, ShardHandle, Tasks};
 
 /// Threads of one pool, on a machine with up to this many cores.
 pub const POOL_THREADS_MAX: usize = 4;
@@ -22,7 +22,7 @@ pub const POOL_QUEUE_MAX: usize = 16 * 1024;
 /// end when their main future does.
 pub struct RealTasks {
     cores: usize,
-    pools: [Workers; 7],
+    pools: [ThreadPool; 7],
 }
 
 impl RealTasks {
@@ -31,13 +31,13 @@ impl RealTasks {
         let threads = cores.max(POOL_THREADS_MAX);
         let pools = [
             // Flushes wait for the disk, which merges those that arrive together.
-            Workers::new("flush", 4 * threads, || {}),
-            Workers::new("read", threads, || {}),
-            Workers::new("files", threads, || {}),
-            Workers::new("clean", POOL_THREADS_MAX, platform::lower_thread_priority),
-            Workers::new("write", threads, || {}),
-            Workers::new("schemas", threads, || {}),
-            Workers::new("codecs", threads, || {}),
+            ThreadPool::new("flush", 4 * threads, || {}),
+            ThreadPool::new("read", threads, || {}),
+            ThreadPool::new("files", threads, || {}),
+            ThreadPool::new("clean", POOL_THREADS_MAX, platform::lower_thread_priority),
+            ThreadPool::new("write", threads, || {}),
+            ThreadPool::new("schemas", threads, || {}),
+            ThreadPool::new("codecs", threads, || {}),
         ];
         Self { cores: cores.max(1), pools }
     }
@@ -53,12 +53,12 @@ impl Tasks for RealTasks {
         name: String,
         main: Box<dyn FnOnce() -> LocalFuture<()> + Send>,
     ) -> ShardHandle {
-        let (handle, tell) = ShardHandle::new();
+        let (handle, exit_tx) = ShardHandle::new();
         let run = move || {
-            let ended = catch_unwind(AssertUnwindSafe(|| run_shard(main)));
-            let ended = ended.unwrap_or_else(|panic| Err(panic_text(panic.as_ref())));
+            let result = catch_unwind(AssertUnwindSafe(|| run_shard(main)));
+            let result = result.unwrap_or_else(|panic| Err(panic_message(panic.as_ref())));
             // The handle may have been dropped: then nobody waits for the shard.
-            let _ = tell.send(ended);
+            let _ = exit_tx.send(result);
         };
         // If the thread cannot be started, `tell` is dropped with `run`, and the handle says so.
         if let Err(error) = thread::Builder::new().name(name).spawn(run) {
@@ -68,7 +68,7 @@ impl Tasks for RealTasks {
     }
 
     fn run(&self, pool: Pool, work: Box<dyn FnOnce() + Send>) {
-        let workers = match pool {
+        let thread_pool = match pool {
             Pool::Flush => &self.pools[0],
             Pool::Read => &self.pools[1],
             Pool::Files => &self.pools[2],
@@ -77,10 +77,10 @@ impl Tasks for RealTasks {
             Pool::Schemas => &self.pools[5],
             Pool::Codecs => &self.pools[6],
         };
-        workers.run(work);
+        thread_pool.run(work);
     }
 
-    fn usage(&self) -> Option<Usage> {
+    fn usage(&self) -> Option<ResourceUsage> {
         platform::usage()
     }
 }
@@ -98,7 +98,7 @@ fn run_shard(main: Box<dyn FnOnce() -> LocalFuture<()> + Send>) -> Result<(), St
     Ok(())
 }
 
-fn panic_text(panic: &(dyn Any + Send)) -> String {
+fn panic_message(panic: &(dyn Any + Send)) -> String {
     let text = panic
         .downcast_ref::<&str>()
         .map(|text| (*text).to_owned())
@@ -109,7 +109,7 @@ fn panic_text(panic: &(dyn Any + Send)) -> String {
 type Work = Box<dyn FnOnce() + Send>;
 
 /// The threads of one pool and the work that waits for them.
-struct Workers {
+struct ThreadPool {
     name: &'static str,
     shared: Arc<Shared>,
     threads_max: usize,
@@ -125,7 +125,7 @@ struct Shared {
 
 #[derive(Default)]
 struct Queue {
-    waiting: VecDeque<Work>,
+    pending: VecDeque<Work>,
     idle: usize,
     threads: usize,
     closed: bool,
@@ -136,7 +136,7 @@ fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-impl Workers {
+impl ThreadPool {
     fn new(name: &'static str, threads_max: usize, on_thread_start: fn()) -> Self {
         Self {
             name,
@@ -149,13 +149,13 @@ impl Workers {
 
     fn run(&self, work: Work) {
         let mut queue = locked(&self.shared.queue);
-        if queue.waiting.len() >= POOL_QUEUE_MAX {
+        if queue.pending.len() >= POOL_QUEUE_MAX {
             drop(queue);
             return work();
         }
-        queue.waiting.push_back(work);
+        queue.pending.push_back(work);
         // Not just `idle == 0`: an idle thread that was told to wake may not have counted itself out.
-        if queue.waiting.len() > queue.idle && queue.threads < self.threads_max {
+        if queue.pending.len() > queue.idle && queue.threads < self.threads_max {
             queue.threads += 1;
             drop(queue);
             self.start_thread();
@@ -171,7 +171,7 @@ impl Workers {
         let on_start = self.on_thread_start;
         let run = move || {
             on_start();
-            shared.work();
+            shared.run_worker();
         };
         // Schema parsers recurse.
         match thread::Builder::new().name(name).stack_size(8 << 20).spawn(run) {
@@ -182,9 +182,9 @@ impl Workers {
                 queue.threads -= 1;
                 if queue.threads == 0 {
                     // Nobody else would ever do it.
-                    let waiting: Vec<Work> = queue.waiting.drain(..).collect();
+                    let pending: Vec<Work> = queue.pending.drain(..).collect();
                     drop(queue);
-                    waiting.into_iter().for_each(|work| work());
+                    pending.into_iter().for_each(|work| work());
                 }
             }
         }
@@ -193,10 +193,10 @@ impl Workers {
 
 impl Shared {
     /// A pool thread's life.
-    fn work(&self) {
+    fn run_worker(&self) {
         let mut queue = locked(&self.queue);
         loop {
-            if let Some(work) = queue.waiting.pop_front() {
+            if let Some(work) = queue.pending.pop_front() {
                 drop(queue);
                 // Who waits for the result learns of the panic by its dropped sender.
                 let _ = catch_unwind(AssertUnwindSafe(work));
@@ -212,7 +212,7 @@ impl Shared {
     }
 }
 
-impl Drop for Workers {
+impl Drop for ThreadPool {
     fn drop(&mut self) {
         locked(&self.shared.queue).closed = true;
         self.shared.changed.notify_all();
@@ -239,14 +239,14 @@ mod tests {
     }
 
     #[test]
-    fn a_panic_in_a_shard_is_told_to_who_waits_for_it() {
+    fn shard_panic_is_reported_through_its_handle() {
         let shard = RealTasks::new(1)
             .start_shard("s".to_owned(), Box::new(|| Box::pin(async { panic!("number {}", 7) })));
         assert_eq!(wait(shard), Err("panicked: number 7".to_owned()));
     }
 
     #[test]
-    fn a_panic_in_a_pool_reaches_its_asker_and_leaves_the_pool_working() {
+    fn pool_keeps_working_after_a_panic() {
         let tasks = RealTasks::new(1);
         for _ in 0..2 * POOL_THREADS_MAX {
             tasks.run(Pool::Read, Box::new(|| panic!("on purpose")));
@@ -256,27 +256,29 @@ mod tests {
     }
 
     #[test]
-    fn a_full_queue_makes_the_submitter_work() {
+    fn full_queue_runs_work_on_the_submitting_thread() {
         let tasks = RealTasks::new(1);
-        let (open, gate) = mpsc::channel::<()>();
+        let (gate_tx, gate) = mpsc::channel::<()>();
         let gate = Arc::new(Mutex::new(gate));
         for _ in 0..POOL_THREADS_MAX {
             let gate = Arc::clone(&gate);
             // Each ends when `open` is dropped.
             tasks.run(Pool::Files, Box::new(move || assert!(locked(&gate).recv().is_err())));
         }
-        let (tell, told) = mpsc::channel();
+        let (thread_id_tx, thread_id_rx) = mpsc::channel();
         for _ in 0..POOL_QUEUE_MAX + POOL_THREADS_MAX + 1 {
-            let tell = tell.clone();
+            let thread_id_tx = thread_id_tx.clone();
             tasks.run(
                 Pool::Files,
-                Box::new(move || tell.send(thread::current().id()).expect("it is received below")),
+                Box::new(move || {
+                    thread_id_tx.send(thread::current().id()).expect("it is received below")
+                }),
             );
         }
-        assert_eq!(told.recv().unwrap(), thread::current().id());
-        drop(open);
+        assert_eq!(thread_id_rx.recv().unwrap(), thread::current().id());
+        drop(gate_tx);
         drop(tasks);
-        drop(tell);
-        assert_eq!(told.into_iter().count(), POOL_QUEUE_MAX + POOL_THREADS_MAX);
+        drop(thread_id_tx);
+        assert_eq!(thread_id_rx.into_iter().count(), POOL_QUEUE_MAX + POOL_THREADS_MAX);
     }
 }

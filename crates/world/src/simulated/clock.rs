@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use crate::clock::{Clock, LocalFuture};
 
-use super::host::{Core, Process};
+use super::host::{Process, SimulationCore};
 
 /// What wall clocks that are right show when the simulation begins: 2026-01-01, midnight UTC.
 const EPOCH_MS: i64 = 1_767_225_600_000;
@@ -14,28 +14,28 @@ const EPOCH_MS: i64 = 1_767_225_600_000;
 pub(super) struct SimulatedClock {
     pub(super) process: Arc<Process>,
     /// Virtual time at which the process started: the zero of its monotonic clock.
-    pub(super) started: Duration,
+    pub(super) started_at: Duration,
     /// How far the host's wall clock is ahead, in milliseconds. Outlives the process.
-    pub(super) ahead_ms: Arc<AtomicI64>,
+    pub(super) skew_ms: Arc<AtomicI64>,
 }
 
 /// What wall clocks that are right show now.
-pub(super) fn right_ms(core: &Core) -> i64 {
+pub(super) fn true_wall_ms(core: &SimulationCore) -> i64 {
     let elapsed = i64::try_from(core.elapsed().as_millis()).unwrap_or(i64::MAX);
     EPOCH_MS.saturating_add(elapsed)
 }
 
 impl Clock for SimulatedClock {
     fn wall_ms(&self) -> i64 {
-        right_ms(&self.process.core).saturating_add(self.ahead_ms.load(Ordering::Relaxed))
+        true_wall_ms(&self.process.core).saturating_add(self.skew_ms.load(Ordering::Relaxed))
     }
 
     fn tick(&self) -> Duration {
-        self.process.core.elapsed().saturating_sub(self.started)
+        self.process.core.elapsed().saturating_sub(self.started_at)
     }
 
     fn sleep_until(&self, tick: Duration) -> LocalFuture<()> {
-        let until = self.process.core.instant(self.started.saturating_add(tick));
-        Box::pin(tokio::time::sleep_until(until))
+        let deadline = self.process.core.instant(self.started_at.saturating_add(tick));
+        Box::pin(tokio::time::sleep_until(deadline))
     }
 }

@@ -7,13 +7,13 @@ use std::sync::{Arc, Mutex};
 
 use crate::disk::{DirEntry, Disk, File, LockGuard, OpenMode, Space};
 
-use super::clock::right_ms;
-use super::host::{Core, Process, locked};
-use super::random::{Random, digest};
+use super::clock::true_wall_ms;
+use super::host::{Process, SimulationCore, locked};
+use super::random::{SeededRng, digest};
 use super::volume::{Inode, Volume};
 
 /// One in so many reads is not in memory, for [`File::read_at_nowait`].
-const COLD_READS: u64 = 8;
+const CACHE_MISS_ONE_IN: u64 = 8;
 
 /// What stays on a host when its process ends.
 pub(super) struct Drive {
@@ -22,7 +22,7 @@ pub(super) struct Drive {
 
 struct DriveState {
     volume: Volume,
-    random: Random,
+    rng: SeededRng,
     faults: Faults,
     /// Which run of the process holds which lock.
     locks: BTreeMap<Inode, u64>,
@@ -30,7 +30,7 @@ struct DriveState {
     modified_ms: BTreeMap<Inode, i64>,
     /// Bytes that were corrupted on the medium. Only an evicted page shows that, so they are not resident.
     evicted: BTreeSet<(Inode, u64)>,
-    boot: u64,
+    boot_count: u64,
 }
 
 /// How many of the next operations of a kind fail.
@@ -48,12 +48,12 @@ impl Drive {
         Self {
             state: Mutex::new(DriveState {
                 volume: Volume::new(capacity),
-                random: Random::new(seed, &[host, "drive"]),
+                rng: SeededRng::new(seed, &[host, "drive"]),
                 faults: Faults::default(),
                 locks: BTreeMap::new(),
                 modified_ms: BTreeMap::new(),
                 evicted: BTreeSet::new(),
-                boot: 1,
+                boot_count: 1,
             }),
         }
     }
@@ -62,26 +62,26 @@ impl Drive {
     pub(super) fn process_ended(&self) {
         let mut state = locked(&self.state);
         state.locks.clear();
-        state.volume.forget_unnamed();
+        state.volume.free_unlinked();
     }
 
     pub(super) fn lose_power(&self) {
         let mut state = locked(&self.state);
-        let DriveState { volume, random, locks, boot, faults, .. } = &mut *state;
-        volume.lose_power(random);
+        let DriveState { volume, rng, locks, boot_count, faults, .. } = &mut *state;
+        volume.lose_power(rng);
         locks.clear();
         *faults = Faults::default();
-        *boot += 1;
+        *boot_count += 1;
     }
 }
 
-fn disk_error(what: &str) -> io::Error {
-    io::Error::other(format!("{what} failed: simulated disk error"))
+fn disk_error(operation: &str) -> io::Error {
+    io::Error::other(format!("{operation} failed: simulated disk error"))
 }
 
-fn take(left: &mut u32) -> bool {
-    let fails = *left > 0;
-    *left = left.saturating_sub(1);
+fn consume_fault(remaining: &mut u32) -> bool {
+    let fails = *remaining > 0;
+    *remaining = remaining.saturating_sub(1);
     fails
 }
 
@@ -92,19 +92,19 @@ pub(super) struct SimulatedDisk {
 
 impl SimulatedDisk {
     /// Does `operation` on the disk, unless the process is dead, and records how it went.
-    fn act<T>(
+    fn traced<T>(
         &self,
-        what: std::fmt::Arguments<'_>,
+        description: std::fmt::Arguments<'_>,
         operation: impl FnOnce(&mut DriveState) -> io::Result<T>,
     ) -> io::Result<T> {
-        act(&self.process, &self.drive, what, operation)
+        run_traced(&self.process, &self.drive, description, operation)
     }
 }
 
-fn act<T>(
+fn run_traced<T>(
     process: &Process,
     drive: &Drive,
-    what: std::fmt::Arguments<'_>,
+    description: std::fmt::Arguments<'_>,
     operation: impl FnOnce(&mut DriveState) -> io::Result<T>,
 ) -> io::Result<T> {
     if !process.is_alive() {
@@ -112,15 +112,15 @@ fn act<T>(
     }
     let result = operation(&mut locked(&drive.state));
     match &result {
-        Ok(_) => process.record(format_args!("disk {what}")),
-        Err(error) => process.record(format_args!("disk {what}: {error}")),
+        Ok(_) => process.record(format_args!("disk {description}")),
+        Err(error) => process.record(format_args!("disk {description}: {error}")),
     }
     result
 }
 
 impl Disk for SimulatedDisk {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {
-        let inode = self.act(format_args!("open {} {mode:?}", path.display()), |state| {
+        let inode = self.traced(format_args!("open {} {mode:?}", path.display()), |state| {
             let create = matches!(mode, OpenMode::Create | OpenMode::CreateNew);
             state.volume.open(path, create, mode == OpenMode::CreateNew)
         })?;
@@ -134,43 +134,47 @@ impl Disk for SimulatedDisk {
     }
 
     fn remove_file(&self, path: &Path) -> io::Result<()> {
-        self.act(format_args!("remove {}", path.display()), |state| state.volume.remove_file(path))
+        self.traced(format_args!("remove {}", path.display()), |state| {
+            state.volume.remove_file(path)
+        })
     }
 
     fn remove_dir_all(&self, path: &Path) -> io::Result<()> {
-        self.act(format_args!("remove all {}", path.display()), |state| {
+        self.traced(format_args!("remove all {}", path.display()), |state| {
             state.volume.remove_dir_all(path)
         })
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        self.act(format_args!("rename {} {}", from.display(), to.display()), |state| {
+        self.traced(format_args!("rename {} {}", from.display(), to.display()), |state| {
             state.volume.rename(from, to)
         })
     }
 
     fn exchange(&self, from: &Path, to: &Path) -> io::Result<()> {
-        self.act(format_args!("exchange {} {}", from.display(), to.display()), |state| {
+        self.traced(format_args!("exchange {} {}", from.display(), to.display()), |state| {
             state.volume.exchange(from, to)
         })
     }
 
     fn create_dir_all(&self, path: &Path) -> io::Result<()> {
-        self.act(format_args!("make {}", path.display()), |state| state.volume.create_dir_all(path))
+        self.traced(format_args!("make {}", path.display()), |state| {
+            state.volume.create_dir_all(path)
+        })
     }
 
     fn read_dir(&self, path: &Path) -> io::Result<Vec<DirEntry>> {
-        self.act(format_args!("list {}", path.display()), |DriveState { volume, .. }| {
-            let folder = volume.find(path).ok_or(io::ErrorKind::NotFound)?;
-            if !volume.is_folder(folder) {
+        self.traced(format_args!("list {}", path.display()), |DriveState { volume, .. }| {
+            let dir = volume.find(path).ok_or(io::ErrorKind::NotFound)?;
+            if !volume.is_dir(dir) {
                 return Err(io::ErrorKind::NotADirectory.into());
             }
             let entry = |(name, inode)| {
-                let is_dir = volume.is_folder(inode);
+                let is_dir = volume.is_dir(inode);
                 let len = if is_dir { 0 } else { volume.len(inode)? };
                 Ok(DirEntry { name, is_dir, len })
             };
-            volume.children(folder).into_iter().map(entry).collect()
+            volume.children(dir).into_iter().map(entry).collect()
         })
     }
 
@@ -179,8 +183,8 @@ impl Disk for SimulatedDisk {
     }
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
-        self.act(format_args!("sync names {}", path.display()), |state| {
-            if take(&mut state.faults.syncs) {
+        self.traced(format_args!("sync names {}", path.display()), |state| {
+            if consume_fault(&mut state.faults.syncs) {
                 return Err(disk_error("sync"));
             }
             state.volume.sync_dir(path)
@@ -188,9 +192,9 @@ impl Disk for SimulatedDisk {
     }
 
     fn sync_volume(&self, path: &Path) -> io::Result<()> {
-        self.act(format_args!("sync volume {}", path.display()), |state| {
-            if take(&mut state.faults.syncs) {
-                state.volume.fail_sync_of_all();
+        self.traced(format_args!("sync volume {}", path.display()), |state| {
+            if consume_fault(&mut state.faults.syncs) {
+                state.volume.fail_volume_sync();
                 return Err(disk_error("sync"));
             }
             state.volume.sync();
@@ -199,34 +203,34 @@ impl Disk for SimulatedDisk {
     }
 
     fn space(&self, path: &Path) -> io::Result<Space> {
-        self.act(format_args!("space {}", path.display()), |DriveState { volume, .. }| {
+        self.traced(format_args!("space {}", path.display()), |DriveState { volume, .. }| {
             Ok(Space { total: volume.capacity(), available: volume.available() })
         })
     }
 
     fn lock(&self, path: &Path) -> io::Result<Box<dyn LockGuard>> {
-        let run = self.process.run;
-        let inode = self.act(format_args!("lock {}", path.display()), |state| {
+        let run_id = self.process.run_id;
+        let inode = self.traced(format_args!("lock {}", path.display()), |state| {
             let inode = state.volume.open(path, true, false)?;
             if let Some(owner) = state.locks.get(&inode) {
-                let text = format!("{}: locked by process {owner}", path.display());
-                return Err(io::Error::new(io::ErrorKind::WouldBlock, text));
+                let message = format!("{}: locked by process {owner}", path.display());
+                return Err(io::Error::new(io::ErrorKind::WouldBlock, message));
             }
-            state.locks.insert(inode, run);
+            state.locks.insert(inode, run_id);
             Ok(inode)
         })?;
-        Ok(Box::new(SimulatedLock { drive: Arc::clone(&self.drive), inode, run }))
+        Ok(Box::new(SimulatedLock { drive: Arc::clone(&self.drive), inode, run_id }))
     }
 
     fn boot_id(&self, _path: &Path) -> Option<String> {
-        Some(format!("{}-boot-{}", self.process.name, locked(&self.drive.state).boot))
+        Some(format!("{}-boot-{}", self.process.name, locked(&self.drive.state).boot_count))
     }
 }
 
 struct SimulatedLock {
     drive: Arc<Drive>,
     inode: Inode,
-    run: u64,
+    run_id: u64,
 }
 
 impl LockGuard for SimulatedLock {}
@@ -235,7 +239,7 @@ impl Drop for SimulatedLock {
     fn drop(&mut self) {
         let mut state = locked(&self.drive.state);
         // A dead process's guard must not release its successor's lock.
-        if state.locks.get(&self.inode) == Some(&self.run) {
+        if state.locks.get(&self.inode) == Some(&self.run_id) {
             state.locks.remove(&self.inode);
         }
     }
@@ -250,13 +254,13 @@ struct SimulatedFile {
 }
 
 impl SimulatedFile {
-    fn act<T>(
+    fn traced<T>(
         &self,
-        what: std::fmt::Arguments<'_>,
+        description: std::fmt::Arguments<'_>,
         operation: impl FnOnce(&mut DriveState) -> io::Result<T>,
     ) -> io::Result<T> {
-        let what = format_args!("{what} {}", self.path.display());
-        act(&self.process, &self.drive, what, operation)
+        let description = format_args!("{description} {}", self.path.display());
+        run_traced(&self.process, &self.drive, description, operation)
     }
 
     fn check_writable(&self) -> io::Result<()> {
@@ -268,12 +272,12 @@ impl File for SimulatedFile {
     fn write_all_at(&self, buffers: &[IoSlice<'_>], offset: u64) -> io::Result<()> {
         self.check_writable()?;
         let bytes: Vec<u8> = buffers.iter().flat_map(|buffer| buffer.iter().copied()).collect();
-        let what = format_args!("write @{offset} +{} {:016x}", bytes.len(), digest(&bytes));
-        let now_ms = right_ms(&self.process.core);
-        self.act(what, |state| {
+        let description = format_args!("write @{offset} +{} {:016x}", bytes.len(), digest(&bytes));
+        let now_ms = true_wall_ms(&self.process.core);
+        self.traced(description, |state| {
             state.modified_ms.insert(self.inode, now_ms);
-            if take(&mut state.faults.writes) {
-                let written = state.random.index(bytes.len() + 1);
+            if consume_fault(&mut state.faults.writes) {
+                let written = state.rng.index(bytes.len() + 1);
                 state.volume.write(self.inode, &bytes[..written], offset)?;
                 return Err(disk_error("write"));
             }
@@ -282,8 +286,8 @@ impl File for SimulatedFile {
     }
 
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
-        self.act(format_args!("read @{offset} +{}", buffer.len()), |state| {
-            if take(&mut state.faults.reads) {
+        self.traced(format_args!("read @{offset} +{}", buffer.len()), |state| {
+            if consume_fault(&mut state.faults.reads) {
                 return Err(disk_error("read"));
             }
             state.volume.read(self.inode, buffer, offset)
@@ -291,11 +295,11 @@ impl File for SimulatedFile {
     }
 
     fn read_at_nowait(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
-        self.act(format_args!("peek @{offset} +{}", buffer.len()), |state| {
-            if state.random.chance(1, COLD_READS) {
+        self.traced(format_args!("peek @{offset} +{}", buffer.len()), |state| {
+            if state.rng.chance(1, CACHE_MISS_ONE_IN) {
                 return Err(io::ErrorKind::WouldBlock.into());
             }
-            if take(&mut state.faults.reads) {
+            if consume_fault(&mut state.faults.reads) {
                 return Err(disk_error("read"));
             }
             state.volume.read(self.inode, buffer, offset)
@@ -303,33 +307,35 @@ impl File for SimulatedFile {
     }
 
     fn len(&self) -> io::Result<u64> {
-        self.act(format_args!("len"), |state| state.volume.len(self.inode))
+        self.traced(format_args!("len"), |state| state.volume.len(self.inode))
     }
 
     fn modified_ms(&self) -> io::Result<i64> {
-        let now_ms = right_ms(&self.process.core);
-        self.act(format_args!("modified"), |state| {
+        let now_ms = true_wall_ms(&self.process.core);
+        self.traced(format_args!("modified"), |state| {
             Ok(*state.modified_ms.entry(self.inode).or_insert(now_ms))
         })
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
         self.check_writable()?;
-        self.act(format_args!("set len {len}"), |state| state.volume.set_len(self.inode, len))
+        self.traced(format_args!("set len {len}"), |state| state.volume.set_len(self.inode, len))
     }
 
     fn preallocate(&self, len: u64) -> io::Result<()> {
         self.check_writable()?;
-        self.act(format_args!("reserve {len}"), |state| state.volume.reserve(self.inode, len))
+        self.traced(format_args!("reserve {len}"), |state| {
+            state.volume.preallocate(self.inode, len)
+        })
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        self.act(format_args!("sync"), |state| {
-            if take(&mut state.faults.syncs) {
+        self.traced(format_args!("sync"), |state| {
+            if consume_fault(&mut state.faults.syncs) {
                 state.volume.fail_sync(self.inode)?;
                 return Err(disk_error("sync"));
             }
-            if take(&mut state.faults.full_syncs) {
+            if consume_fault(&mut state.faults.full_syncs) {
                 state.volume.fail_sync(self.inode)?;
                 return Err(io::ErrorKind::StorageFull.into());
             }
@@ -347,10 +353,10 @@ impl File for SimulatedFile {
                 .is_none()
     }
 
-    fn forget_cached(&self, offset: u64, len: u64) {
+    fn drop_cached(&self, offset: u64, len: u64) {
         // A hint: nobody is told.
-        let _ = self.act(format_args!("forget {offset} +{len}"), |state| {
-            state.volume.forget_cached(self.inode, offset, len)
+        let _ = self.traced(format_args!("forget {offset} +{len}"), |state| {
+            state.volume.drop_cached(self.inode, offset, len)
         });
     }
 }
@@ -358,46 +364,46 @@ impl File for SimulatedFile {
 /// Breaks a host's disk.
 #[derive(Clone)]
 pub struct DiskControl {
-    pub(super) core: Arc<Core>,
+    pub(super) core: Arc<SimulationCore>,
     pub(super) name: Arc<str>,
     pub(super) drive: Arc<Drive>,
 }
 
 impl DiskControl {
-    fn fault(&self, what: std::fmt::Arguments<'_>, change: impl FnOnce(&mut DriveState)) {
-        self.core.record(&self.name, format_args!("fault: {what}"));
+    fn inject(&self, description: std::fmt::Arguments<'_>, change: impl FnOnce(&mut DriveState)) {
+        self.core.record(&self.name, format_args!("fault: {description}"));
         change(&mut locked(&self.drive.state));
     }
 
     /// Makes the volume `bytes` large; smaller than what is on it means that it is full.
     pub fn set_capacity(&self, bytes: u64) {
-        self.fault(format_args!("capacity {bytes}"), |state| state.volume.set_capacity(bytes));
+        self.inject(format_args!("capacity {bytes}"), |state| state.volume.set_capacity(bytes));
     }
 
     /// Fails the next `count` writes, each after an arbitrary part was written.
     pub fn fail_writes(&self, count: u32) {
-        self.fault(format_args!("fail {count} writes"), |state| state.faults.writes = count);
+        self.inject(format_args!("fail {count} writes"), |state| state.faults.writes = count);
     }
 
     /// Fails the next `count` reads.
     pub fn fail_reads(&self, count: u32) {
-        self.fault(format_args!("fail {count} reads"), |state| state.faults.reads = count);
+        self.inject(format_args!("fail {count} reads"), |state| state.faults.reads = count);
     }
 
     /// Fails the next `count` syncs, of files or folders.
     pub fn fail_syncs(&self, count: u32) {
-        self.fault(format_args!("fail {count} syncs"), |state| state.faults.syncs = count);
+        self.inject(format_args!("fail {count} syncs"), |state| state.faults.syncs = count);
     }
 
     /// Has the next `count` syncs of files find no room, as where the volume allocates late: on another machine, with a
     /// quota, thinly provisioned.
-    pub fn fill_syncs(&self, count: u32) {
-        self.fault(format_args!("fill {count} syncs"), |state| state.faults.full_syncs = count);
+    pub fn fail_syncs_with_disk_full(&self, count: u32) {
+        self.inject(format_args!("fill {count} syncs"), |state| state.faults.full_syncs = count);
     }
 
     /// Puts an empty disk of the same size in its place. No process may run.
     pub fn replace(&self) {
-        self.fault(format_args!("another disk"), |state| {
+        self.inject(format_args!("another disk"), |state| {
             assert!(state.locks.is_empty(), "the disk of a process is not replaced");
             state.volume = Volume::new(state.volume.capacity());
             state.modified_ms.clear();
@@ -409,12 +415,12 @@ impl DiskControl {
     ///
     /// # Errors
     /// When there is no such byte.
-    pub fn rot(&self, path: &Path, offset: u64, bit: u8) -> io::Result<()> {
+    pub fn corrupt(&self, path: &Path, offset: u64, bit: u8) -> io::Result<()> {
         self.core.record(&self.name, format_args!("fault: rot {} @{offset}.{bit}", path.display()));
         let mut state = locked(&self.drive.state);
         let inode = state.volume.find(path).ok_or(io::ErrorKind::NotFound)?;
         state.evicted.insert((inode, offset));
-        state.volume.rot(inode, offset, bit)
+        state.volume.corrupt(inode, offset, bit)
     }
 
     /// Loads all evicted pages into the page cache, as readahead may do.
@@ -438,14 +444,14 @@ impl DiskControl {
     pub fn files(&self) -> Vec<(PathBuf, u64)> {
         let state = locked(&self.drive.state);
         let mut files = Vec::new();
-        let mut folders = vec![PathBuf::from("/")];
-        while let Some(path) = folders.pop() {
-            let folder = state.volume.find(&path).expect("it was listed under this lock");
-            for (name, inode) in state.volume.children(folder) {
+        let mut dirs = vec![PathBuf::from("/")];
+        while let Some(path) = dirs.pop() {
+            let dir = state.volume.find(&path).expect("it was listed under this lock");
+            for (name, inode) in state.volume.children(dir) {
                 let path = path.join(name);
                 match state.volume.len(inode) {
                     Ok(len) => files.push((path, len)),
-                    Err(_) => folders.push(path),
+                    Err(_) => dirs.push(path),
                 }
             }
         }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::random::Random;
+use super::random::SeededRng;
 use super::trace::Trace;
 
 /// Names a host of a simulation.
@@ -31,13 +31,13 @@ pub(super) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 /// What all parts of a simulation share.
-pub(super) struct Core {
+pub(super) struct SimulationCore {
     pub(super) seed: u64,
     start: Mutex<Option<Instant>>,
     trace: Mutex<Trace>,
 }
 
-impl Core {
+impl SimulationCore {
     pub(super) fn new(seed: u64, lines_max: usize) -> Self {
         Self { seed, start: Mutex::default(), trace: Mutex::new(Trace::new(lines_max)) }
     }
@@ -63,9 +63,9 @@ impl Core {
         start.checked_add(elapsed).unwrap_or_else(|| start + Duration::from_secs(1 << 32))
     }
 
-    pub(super) fn record(&self, who: &str, what: std::fmt::Arguments<'_>) {
-        let at = self.elapsed();
-        locked(&self.trace).record(at, who, what);
+    pub(super) fn record(&self, source: &str, event: std::fmt::Arguments<'_>) {
+        let time = self.elapsed();
+        locked(&self.trace).record(time, source, event);
     }
 
     pub(super) fn trace(&self) -> Trace {
@@ -75,34 +75,39 @@ impl Core {
 
 /// One run of a host's process. When it is dead nothing that it still holds has any effect.
 pub(super) struct Process {
-    pub(super) core: Arc<Core>,
+    pub(super) core: Arc<SimulationCore>,
     pub(super) host: HostId,
     pub(super) name: Arc<str>,
     /// Counts the host's processes, so that each has other dice.
-    pub(super) run: u64,
+    pub(super) run_id: u64,
     alive: AtomicBool,
 }
 
 impl Process {
-    pub(super) fn new(core: Arc<Core>, host: HostId, name: Arc<str>, run: u64) -> Self {
-        Self { core, host, name, run, alive: AtomicBool::new(true) }
+    pub(super) fn new(
+        core: Arc<SimulationCore>,
+        host: HostId,
+        name: Arc<str>,
+        run_id: u64,
+    ) -> Self {
+        Self { core, host, name, run_id, alive: AtomicBool::new(true) }
     }
 
     pub(super) fn is_alive(&self) -> bool {
         self.alive.load(Ordering::Relaxed)
     }
 
-    pub(super) fn die(&self) {
+    pub(super) fn mark_dead(&self) {
         self.alive.store(false, Ordering::Relaxed);
     }
 
     /// Records an observable action of this process.
-    pub(super) fn record(&self, what: std::fmt::Arguments<'_>) {
-        self.core.record(&self.name, what);
+    pub(super) fn record(&self, event: std::fmt::Arguments<'_>) {
+        self.core.record(&self.name, event);
     }
 
     /// The stream of numbers called `concern` of this process.
-    pub(super) fn random(&self, concern: &str) -> Random {
-        Random::new(self.core.seed, &[&self.name, &self.run.to_string(), concern])
+    pub(super) fn random(&self, stream: &str) -> SeededRng {
+        SeededRng::new(self.core.seed, &[&self.name, &self.run_id.to_string(), stream])
     }
 }

@@ -20,23 +20,23 @@
 mod bucket;
 mod clock;
 mod content;
-mod dice;
 mod disk;
 mod host;
 mod net;
+mod network;
 mod random;
+mod rng;
 mod simulation;
 mod tasks;
 mod trace;
 mod volume;
-mod wires;
 
-pub use bucket::{BucketFaults, Held};
+pub use bucket::{BucketFaults, ResponseHold};
 pub use disk::DiskControl;
 pub use host::HostId;
 
-pub use random::Random;
+pub use network::NetFaults;
+pub use random::SeededRng;
 pub use simulation::{Simulation, SimulationOptions};
 pub use tasks::PoolLatency;
 pub use trace::Trace;
-pub use wires::NetFaults;

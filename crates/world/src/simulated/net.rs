@@ -15,46 +15,49 @@ use crate::disk::File;
 use crate::net::{Incoming, Listener, Net, Stream};
 
 use super::host::{HostId, Process};
+use super::network::{ConnectResult, Endpoint, Network, ReadError};
 use super::random::digest;
-use super::wires::{Accepted, Answer, ReadError, Wires};
 
 /// Connection attempts, one second apart, before a kernel gives up.
 const CONNECT_ATTEMPTS: u32 = 127;
 
 pub(super) struct SimulatedNet {
     pub(super) process: Arc<Process>,
-    pub(super) wires: Arc<Wires>,
+    pub(super) network: Arc<Network>,
 }
 
-fn dead() -> io::Error {
+fn process_dead_error() -> io::Error {
     io::Error::other("the process is dead")
 }
 
 impl Net for SimulatedNet {
     fn listen(&self, address: SocketAddr, _backlog: i32) -> io::Result<Box<dyn Listener>> {
         if !self.process.is_alive() {
-            return Err(dead());
+            return Err(process_dead_error());
         }
-        let own = self.process.host.address();
-        if !(address.ip() == own || address.ip().is_loopback() || address.ip().is_unspecified()) {
+        let own_address = self.process.host.address();
+        if !(address.ip() == own_address
+            || address.ip().is_loopback()
+            || address.ip().is_unspecified())
+        {
             return Err(io::ErrorKind::AddrNotAvailable.into());
         }
-        let port = self.wires.listen(self.process.host, address.port()).map_err(|error| {
+        let port = self.network.listen(self.process.host, address.port()).map_err(|error| {
             io::Error::new(error.kind(), format!("cannot listen on {address}: {error}"))
         })?;
         self.process.record(format_args!("net listen {port}"));
         Ok(Box::new(SimulatedListener {
             process: Arc::clone(&self.process),
-            wires: Arc::clone(&self.wires),
+            network: Arc::clone(&self.network),
             local: SocketAddr::new(address.ip(), port),
         }))
     }
 
     fn connect(&self, host: &str, port: u16) -> LocalFuture<io::Result<Box<dyn Stream>>> {
-        let (process, wires) = (Arc::clone(&self.process), Arc::clone(&self.wires));
+        let (process, network) = (Arc::clone(&self.process), Arc::clone(&self.network));
         let host = host.to_owned();
         Box::pin(async move {
-            let result = connect(&process, &wires, &host, port).await;
+            let result = connect(&process, &network, &host, port).await;
             match &result {
                 Ok(stream) => process.record(format_args!("net connect {host}:{port} {stream}")),
                 Err(error) => process.record(format_args!("net connect {host}:{port}: {error}")),
@@ -66,43 +69,43 @@ impl Net for SimulatedNet {
 
 async fn connect(
     process: &Arc<Process>,
-    wires: &Arc<Wires>,
+    network: &Arc<Network>,
     host: &str,
     port: u16,
 ) -> io::Result<SimulatedStream> {
     let sleep = |time: Duration| {
         tokio::time::sleep_until(process.core.instant(process.core.elapsed() + time))
     };
-    let to = resolve(process.host, wires, host)?;
+    let target = resolve(process.host, network, host)?;
     for _ in 0..CONNECT_ATTEMPTS {
-        sleep(wires.delay() + wires.delay()).await;
+        sleep(network.delay() + network.delay()).await;
         if !process.is_alive() {
-            return Err(dead());
+            return Err(process_dead_error());
         }
-        match wires.connect(process.host, to, port) {
-            Answer::Connected(accepted) => {
-                return Ok(SimulatedStream::new(process, wires, accepted));
+        match network.connect(process.host, target, port) {
+            ConnectResult::Connected(endpoint) => {
+                return Ok(SimulatedStream::new(process, network, endpoint));
             }
-            Answer::Refused => return Err(io::ErrorKind::ConnectionRefused.into()),
-            Answer::Nothing => sleep(Duration::from_secs(1)).await,
+            ConnectResult::Refused => return Err(io::ErrorKind::ConnectionRefused.into()),
+            ConnectResult::NoResponse => sleep(Duration::from_secs(1)).await,
         }
     }
     Err(io::ErrorKind::TimedOut.into())
 }
 
-fn resolve(own: HostId, wires: &Wires, host: &str) -> io::Result<HostId> {
-    let found = match host.parse::<IpAddr>() {
-        Ok(address) if address.is_loopback() => Some(own),
-        Ok(address) => wires.host_at(address),
-        Err(_) if host == "localhost" => Some(own),
-        Err(_) => wires.host_named(host),
+fn resolve(local_host: HostId, network: &Network, host: &str) -> io::Result<HostId> {
+    let resolved = match host.parse::<IpAddr>() {
+        Ok(address) if address.is_loopback() => Some(local_host),
+        Ok(address) => network.host_at(address),
+        Err(_) if host == "localhost" => Some(local_host),
+        Err(_) => network.host_named(host),
     };
-    found.ok_or_else(|| io::Error::other(format!("no host is called {host}")))
+    resolved.ok_or_else(|| io::Error::other(format!("no host is called {host}")))
 }
 
 struct SimulatedListener {
     process: Arc<Process>,
-    wires: Arc<Wires>,
+    network: Arc<Network>,
     local: SocketAddr,
 }
 
@@ -113,10 +116,10 @@ impl Listener for SimulatedListener {
 
     fn poll_accept(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<Box<dyn Incoming>>> {
         if !self.process.is_alive() {
-            return Poll::Ready(Err(dead()));
+            return Poll::Ready(Err(process_dead_error()));
         }
-        self.wires.poll_accept(self.process.host, self.local.port(), cx).map(|accepted| {
-            let stream = SimulatedStream::new(&self.process, &self.wires, accepted);
+        self.network.poll_accept(self.process.host, self.local.port(), cx).map(|endpoint| {
+            let stream = SimulatedStream::new(&self.process, &self.network, endpoint);
             self.process.record(format_args!("net accept {stream}"));
             Ok(Box::new(SimulatedIncoming(stream)) as Box<dyn Incoming>)
         })
@@ -127,7 +130,11 @@ impl Drop for SimulatedListener {
     fn drop(&mut self) {
         // A dead process has lost its listeners already, and its successor may have the port.
         if self.process.is_alive() {
-            self.wires.unlisten(self.process.host, self.local.port(), self.process.core.elapsed());
+            self.network.unlisten(
+                self.process.host,
+                self.local.port(),
+                self.process.core.elapsed(),
+            );
         }
     }
 }
@@ -136,7 +143,7 @@ struct SimulatedIncoming(SimulatedStream);
 
 impl Incoming for SimulatedIncoming {
     fn peer(&self) -> SocketAddr {
-        self.0.end.peer
+        self.0.endpoint.peer
     }
 
     fn open(self: Box<Self>) -> io::Result<Box<dyn Stream>> {
@@ -146,8 +153,8 @@ impl Incoming for SimulatedIncoming {
 
 struct SimulatedStream {
     process: Arc<Process>,
-    wires: Arc<Wires>,
-    end: Accepted,
+    network: Arc<Network>,
+    endpoint: Endpoint,
     /// Both its ends, for the trace: there is a line for each read and write.
     name: String,
     /// Until the next bytes arrive.
@@ -155,10 +162,10 @@ struct SimulatedStream {
 }
 
 impl SimulatedStream {
-    fn new(process: &Arc<Process>, wires: &Arc<Wires>, accepted: Accepted) -> Self {
-        let (process, wires) = (Arc::clone(process), Arc::clone(wires));
-        let name = format!("{}-{}", accepted.local, accepted.peer);
-        Self { process, wires, end: accepted, name, arrival: None }
+    fn new(process: &Arc<Process>, network: &Arc<Network>, endpoint: Endpoint) -> Self {
+        let (process, network) = (Arc::clone(process), Arc::clone(network));
+        let name = format!("{}-{}", endpoint.local, endpoint.peer);
+        Self { process, network, endpoint, name, arrival: None }
     }
 }
 
@@ -187,11 +194,11 @@ impl Stream for SimulatedStream {
     }
 
     fn peer(&self) -> SocketAddr {
-        self.end.peer
+        self.endpoint.peer
     }
 
     fn local(&self) -> SocketAddr {
-        self.end.local
+        self.endpoint.local
     }
 }
 
@@ -202,21 +209,21 @@ impl AsyncRead for SimulatedStream {
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         if !self.process.is_alive() {
-            return Poll::Ready(Err(dead()));
+            return Poll::Ready(Err(process_dead_error()));
         }
         loop {
             let before = buffer.filled().len();
             let now = self.process.core.elapsed();
-            match self.wires.read(self.end.receive, now, cx, buffer) {
+            match self.network.read(self.endpoint.receive, now, cx, buffer) {
                 Ok(Poll::Ready(())) => {
                     let read = &buffer.filled()[before..];
                     self.process.record(format_args!("net {self} read +{}", read.len()));
                     return Poll::Ready(Ok(()));
                 }
                 Ok(Poll::Pending) => return Poll::Pending,
-                Err(ReadError::Later(at)) => {
-                    let at = self.process.core.instant(at);
-                    let mut arrival = Box::pin(tokio::time::sleep_until(at));
+                Err(ReadError::NotUntil(arrival_time)) => {
+                    let arrival_time = self.process.core.instant(arrival_time);
+                    let mut arrival = Box::pin(tokio::time::sleep_until(arrival_time));
                     if arrival.as_mut().poll(cx).is_pending() {
                         self.arrival = Some(arrival);
                         return Poll::Pending;
@@ -238,10 +245,10 @@ impl AsyncWrite for SimulatedStream {
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
         if !self.process.is_alive() {
-            return Poll::Ready(Err(dead()));
+            return Poll::Ready(Err(process_dead_error()));
         }
-        let polled = self.wires.write(self.end.send, self.process.core.elapsed(), cx, bytes);
-        match &polled {
+        let result = self.network.write(self.endpoint.send, self.process.core.elapsed(), cx, bytes);
+        match &result {
             Poll::Ready(Ok(written)) => {
                 let digest = digest(&bytes[..*written]);
                 self.process.record(format_args!("net {self} write +{written} {digest:016x}"));
@@ -251,7 +258,7 @@ impl AsyncWrite for SimulatedStream {
             }
             Poll::Pending => {}
         }
-        polled
+        result
     }
 
     fn poll_flush(self: Pin<&mut Self>, _cx: &mut Context<'_>) -> Poll<io::Result<()>> {
@@ -260,7 +267,7 @@ impl AsyncWrite for SimulatedStream {
 
     fn poll_shutdown(self: Pin<&mut Self>, _cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         if self.process.is_alive() {
-            self.wires.finish(self.end.send, self.process.core.elapsed());
+            self.network.shutdown(self.endpoint.send, self.process.core.elapsed());
         }
         Poll::Ready(Ok(()))
     }
@@ -270,7 +277,7 @@ impl Drop for SimulatedStream {
     fn drop(&mut self) {
         // The kernel closed a dead process's sockets already, or its machine is gone.
         if self.process.is_alive() {
-            self.wires.close(self.end.send, self.process.core.elapsed());
+            self.network.close(self.endpoint.send, self.process.core.elapsed());
         }
     }
 }

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 /// A stream of numbers that is a function of a seed and of names (SplitMix64).
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Random(u64);
+pub struct SeededRng(u64);
 
-impl Random {
+impl SeededRng {
     /// The stream called `names` under `seed`. Streams with other names are independent of it.
     pub fn new(seed: u64, names: &[&str]) -> Self {
         let mut state = mix(seed ^ 0x9e37_79b9_7f4a_7c15);
@@ -24,7 +24,7 @@ impl Random {
     }
 
     /// A number in `range`, which must not be empty.
-    pub fn within(&mut self, range: Range<u64>) -> u64 {
+    pub fn in_range(&mut self, range: Range<u64>) -> u64 {
         let span = range.end.checked_sub(range.start).expect("a range runs upwards");
         assert!(span > 0, "a range holds a number");
         // The bias is below 2^-32 for every span that a simulation uses.
@@ -33,7 +33,7 @@ impl Random {
 
     /// An index below `len`, which must not be 0.
     pub fn index(&mut self, len: usize) -> usize {
-        usize::try_from(self.within(0..len as u64)).expect("below a usize")
+        usize::try_from(self.in_range(0..len as u64)).expect("below a usize")
     }
 
     /// A duration in `range`, to the microsecond.
@@ -42,12 +42,12 @@ impl Random {
         if range.is_empty() {
             return range.start;
         }
-        Duration::from_micros(self.within(micros(range.start)..micros(range.end).max(1)))
+        Duration::from_micros(self.in_range(micros(range.start)..micros(range.end).max(1)))
     }
 
     /// True `numerator` times out of `denominator`.
     pub fn chance(&mut self, numerator: u64, denominator: u64) -> bool {
-        self.within(0..denominator) < numerator
+        self.in_range(0..denominator) < numerator
     }
 
     /// Fills `bytes`.
@@ -69,9 +69,9 @@ fn mix(mut x: u64) -> u64 {
 pub(super) fn digest(bytes: &[u8]) -> u64 {
     let mut state = 0xcbf2_9ce4_8422_2325 ^ bytes.len() as u64;
     for chunk in bytes.chunks(8) {
-        let mut word = [0; 8];
-        word[..chunk.len()].copy_from_slice(chunk);
-        state = (state ^ u64::from_le_bytes(word)).wrapping_mul(0x9fb2_1c65_1e98_df25);
+        let mut block = [0; 8];
+        block[..chunk.len()].copy_from_slice(chunk);
+        state = (state ^ u64::from_le_bytes(block)).wrapping_mul(0x9fb2_1c65_1e98_df25);
         state ^= state >> 29;
     }
     mix(state)
@@ -82,10 +82,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_stream_repeats_under_its_name_and_differs_under_another() {
+    fn stream_is_determined_by_its_seed_and_names() {
         let draw = |seed, names: &[&str]| {
-            let mut random = Random::new(seed, names);
-            [random.next_u64(), random.next_u64()]
+            let mut rng = SeededRng::new(seed, names);
+            [rng.next_u64(), rng.next_u64()]
         };
         assert_eq!(draw(1, &["disk", "a"]), draw(1, &["disk", "a"]));
         assert_ne!(draw(1, &["disk", "a"]), draw(1, &["disk", "b"]));
@@ -93,20 +93,20 @@ mod tests {
     }
 
     #[test]
-    fn draws_stay_in_their_range_and_reach_its_ends() {
-        let mut random = Random::new(7, &[]);
-        let mut seen = [0; 3];
+    fn draws_stay_in_range_and_reach_both_ends() {
+        let mut rng = SeededRng::new(7, &[]);
+        let mut counts = [0; 3];
         for _ in 0..100 {
-            seen[random.index(3)] += 1;
+            counts[rng.index(3)] += 1;
         }
-        assert!(seen.iter().all(|n| *n > 10), "{seen:?}");
+        assert!(counts.iter().all(|n| *n > 10), "{counts:?}");
         let range = Duration::from_millis(1)..Duration::from_millis(2);
-        assert!((0..100).all(|_| range.contains(&random.duration(&range))));
-        assert_eq!(random.duration(&(Duration::ZERO..Duration::ZERO)), Duration::ZERO);
+        assert!((0..100).all(|_| range.contains(&rng.duration(&range))));
+        assert_eq!(rng.duration(&(Duration::ZERO..Duration::ZERO)), Duration::ZERO);
     }
 
     #[test]
-    fn a_digest_sees_length_and_position() {
+    fn digest_depends_on_length_and_order() {
         assert_ne!(digest(b"\0"), digest(b"\0\0"));
         assert_ne!(digest(b"abcdefgh-ijklmnop"), digest(b"ijklmnop-abcdefgh"));
     }

@@ -17,16 +17,16 @@ use crate::bucket::Bucket;
 use crate::clock::LocalFuture;
 use crate::tasks::spawn_local;
 
-use super::bucket::{BucketFaults, Held, SimulatedBucket, Store};
+use super::bucket::{BucketFaults, ResponseHold, SimulatedBucket, Store};
 use super::clock::SimulatedClock;
-use super::dice::SimulatedDice;
 use super::disk::{DiskControl, Drive, SimulatedDisk};
-use super::host::{Core, HostId, Process, locked};
+use super::host::{HostId, Process, SimulationCore, locked};
 use super::net::SimulatedNet;
-use super::random::Random;
+use super::network::{NetFaults, Network};
+use super::random::SeededRng;
+use super::rng::SimulatedRng;
 use super::tasks::{PoolLatency, SimulatedTasks};
 use super::trace::Trace;
-use super::wires::{NetFaults, Wires};
 
 /// The most hosts of one simulation.
 const HOSTS_MAX: usize = 64;
@@ -57,8 +57,8 @@ pub struct Simulation {
 
 struct Inner {
     options: SimulationOptions,
-    core: Arc<Core>,
-    wires: Arc<Wires>,
+    core: Arc<SimulationCore>,
+    network: Arc<Network>,
     store: Arc<Store>,
     hosts: RefCell<Vec<Host>>,
 }
@@ -66,17 +66,17 @@ struct Inner {
 struct Host {
     name: Arc<str>,
     drive: Arc<Drive>,
-    ahead_ms: Arc<AtomicI64>,
+    skew_ms: Arc<AtomicI64>,
     latency: Arc<Mutex<PoolLatency>>,
-    runs: u64,
+    run_count: u64,
     /// The running process, if there is one.
     process: Option<(Arc<Process>, Duration)>,
-    running: Option<Rc<RefCell<Running>>>,
+    running: Option<Rc<RefCell<ProcessTasks>>>,
 }
 
 /// The tasks of a host's process.
 #[derive(Default)]
-struct Running {
+struct ProcessTasks {
     tasks: Option<LocalSet>,
     /// Virtual time until which the process does nothing.
     paused_until: Duration,
@@ -86,11 +86,11 @@ struct Running {
 impl Simulation {
     /// A universe without hosts, in which no time passes before [`Simulation::run`].
     pub fn new(options: SimulationOptions) -> Self {
-        let core = Arc::new(Core::new(options.seed, options.trace_lines_max));
-        let wires = Arc::new(Wires::new(options.seed));
+        let core = Arc::new(SimulationCore::new(options.seed, options.trace_lines_max));
+        let network = Arc::new(Network::new(options.seed));
         let store = Arc::new(Store::new(options.seed));
         let hosts = RefCell::default();
-        Self { inner: Rc::new(Inner { options, core, wires, store, hosts }) }
+        Self { inner: Rc::new(Inner { options, core, network, store, hosts }) }
     }
 
     /// Runs `main`, the storm itself, on a runtime whose time is virtual, to its end. Then all that
@@ -119,8 +119,8 @@ impl Simulation {
     }
 
     /// Numbers for the storm's own use, in a stream called `concern`.
-    pub fn random(&self, concern: &str) -> Random {
-        Random::new(self.seed(), &["storm", concern])
+    pub fn random(&self, stream: &str) -> SeededRng {
+        SeededRng::new(self.seed(), &["storm", stream])
     }
 
     /// Virtual time since the start.
@@ -129,19 +129,23 @@ impl Simulation {
     }
 
     /// Lets virtual time pass.
-    pub async fn sleep(&self, time: Duration) {
-        tokio::time::sleep_until(self.inner.core.instant(self.elapsed() + time)).await;
+    pub async fn sleep(&self, duration: Duration) {
+        tokio::time::sleep_until(self.inner.core.instant(self.elapsed() + duration)).await;
     }
 
     /// Runs `future` for at most `time`.
-    pub async fn within<T>(&self, time: Duration, future: impl Future<Output = T>) -> Option<T> {
-        let until = self.inner.core.instant(self.elapsed() + time);
-        tokio::time::timeout_at(until, future).await.ok()
+    pub async fn timeout<T>(
+        &self,
+        duration: Duration,
+        future: impl Future<Output = T>,
+    ) -> Option<T> {
+        let deadline = self.inner.core.instant(self.elapsed() + duration);
+        tokio::time::timeout_at(deadline, future).await.ok()
     }
 
     /// Adds a line of the storm's own to the trace.
-    pub fn note(&self, what: std::fmt::Arguments<'_>) {
-        self.inner.core.record("storm", what);
+    pub fn record(&self, event: std::fmt::Arguments<'_>) {
+        self.inner.core.record("storm", event);
     }
 
     /// What happened so far.
@@ -158,13 +162,13 @@ impl Simulation {
         assert!(hosts.iter().all(|host| *host.name != *name), "a host is called {name} already");
         let id = HostId(u8::try_from(hosts.len()).expect("it is below the maximum"));
         let name: Arc<str> = name.into();
-        self.inner.wires.add_host(Arc::clone(&name));
+        self.inner.network.add_host(Arc::clone(&name));
         hosts.push(Host {
             drive: Arc::new(Drive::new(self.seed(), &name, self.inner.options.disk_bytes)),
             name,
-            ahead_ms: Arc::default(),
+            skew_ms: Arc::default(),
             latency: Arc::default(),
-            runs: 0,
+            run_count: 0,
             process: None,
             running: None,
         });
@@ -177,23 +181,23 @@ impl Simulation {
         (0..hosts).map(HostId).collect()
     }
 
-    fn with<T>(&self, host: HostId, read: impl FnOnce(&mut Host) -> T) -> T {
-        read(&mut self.inner.hosts.borrow_mut()[host.index()])
+    fn with_host<T>(&self, host: HostId, f: impl FnOnce(&mut Host) -> T) -> T {
+        f(&mut self.inner.hosts.borrow_mut()[host.index()])
     }
 
     /// The host's name.
     pub fn name(&self, host: HostId) -> Arc<str> {
-        self.with(host, |host| Arc::clone(&host.name))
+        self.with_host(host, |host| Arc::clone(&host.name))
     }
 
     /// The world of the host's running process; begins one if there is none.
     pub fn world(&self, host: HostId) -> World {
-        let (process, started) = self.process(host);
+        let (process, started_at) = self.process(host);
         let world = |state: &mut Host| World {
             clock: Arc::new(SimulatedClock {
                 process: Arc::clone(&process),
-                started,
-                ahead_ms: Arc::clone(&state.ahead_ms),
+                started_at,
+                skew_ms: Arc::clone(&state.skew_ms),
             }),
             disk: Arc::new(SimulatedDisk {
                 process: Arc::clone(&process),
@@ -201,12 +205,12 @@ impl Simulation {
             }),
             net: Arc::new(SimulatedNet {
                 process: Arc::clone(&process),
-                wires: Arc::clone(&self.inner.wires),
+                network: Arc::clone(&self.inner.network),
             }),
-            dice: Arc::new(SimulatedDice::new(Arc::clone(&process))),
+            rng: Arc::new(SimulatedRng::new(Arc::clone(&process))),
             tasks: Arc::new(SimulatedTasks::new(Arc::clone(&process), Arc::clone(&state.latency))),
         };
-        self.with(host, world)
+        self.with_host(host, world)
     }
 
     /// The bucket, as the host's running process reaches it.
@@ -217,16 +221,16 @@ impl Simulation {
 
     fn process(&self, host: HostId) -> (Arc<Process>, Duration) {
         let now = self.elapsed();
-        self.with(host, |state| {
-            let begin = || {
-                state.runs += 1;
+        self.with_host(host, |state| {
+            let start_process = || {
+                state.run_count += 1;
                 let (core, name) = (Arc::clone(&self.inner.core), Arc::clone(&state.name));
-                self.inner.wires.power_back(host, now);
-                let process = Process::new(core, host, name, state.runs);
-                process.record(format_args!("process {} begins", state.runs));
+                self.inner.network.power_restored(host, now);
+                let process = Process::new(core, host, name, state.run_count);
+                process.record(format_args!("process {} begins", state.run_count));
                 (Arc::new(process), now)
             };
-            state.process.get_or_insert_with(begin).clone()
+            state.process.get_or_insert_with(start_process).clone()
         })
     }
 
@@ -238,34 +242,36 @@ impl Simulation {
     pub fn start(&self, host: HostId, main: impl FnOnce(World) -> LocalFuture<()>) {
         assert!(!self.is_running(host), "a host has one process");
         let world = self.world(host);
-        let running = Rc::<RefCell<Running>>::default();
-        self.with(host, |host| host.running = Some(Rc::clone(&running)));
+        let running = Rc::<RefCell<ProcessTasks>>::default();
+        self.with_host(host, |host| host.running = Some(Rc::clone(&running)));
         let tasks = LocalSet::new();
         tasks.spawn_local(main(world));
         running.borrow_mut().tasks = Some(tasks);
         let simulation = self.clone();
         let process = self.process(host).0;
         spawn_local(async move {
-            Runner { process: Arc::clone(&process), running, pause: None }.await;
+            ProcessRunner { process: Arc::clone(&process), running, pause: None }.await;
             if process.is_alive() {
-                simulation.close(host, "ends");
+                simulation.exit_process(host, "ends");
             }
         });
     }
 
     /// Whether the host has a process.
     pub fn is_running(&self, host: HostId) -> bool {
-        self.with(host, |host| host.running.is_some())
+        self.with_host(host, |host| host.running.is_some())
     }
 
     /// Ends the process and drops its tasks; false if there is none.
-    fn end(&self, host: HostId, how: &str) -> bool {
-        let Some((process, _)) = self.with(host, |host| host.process.take()) else { return false };
-        process.record(format_args!("process {} {how}", process.run));
+    fn stop_process(&self, host: HostId, cause: &str) -> bool {
+        let Some((process, _)) = self.with_host(host, |host| host.process.take()) else {
+            return false;
+        };
+        process.record(format_args!("process {} {cause}", process.run_id));
         // From here on nothing that the tasks do while they are dropped has any effect.
-        process.die();
-        if let Some(running) = self.with(host, |host| host.running.take()) {
-            let Running { tasks, waker, .. } = running.take();
+        process.mark_dead();
+        if let Some(running) = self.with_host(host, |host| host.running.take()) {
+            let ProcessTasks { tasks, waker, .. } = running.take();
             drop(tasks);
             if let Some(waker) = waker {
                 waker.wake();
@@ -275,49 +281,49 @@ impl Simulation {
     }
 
     /// As [`Simulation::end`], and the kernel tidies up after it.
-    fn close(&self, host: HostId, how: &str) {
-        if self.end(host, how) {
-            self.inner.wires.process_killed(host, self.elapsed());
-            self.with(host, |host| host.drive.process_ended());
+    fn exit_process(&self, host: HostId, cause: &str) {
+        if self.stop_process(host, cause) {
+            self.inner.network.process_killed(host, self.elapsed());
+            self.with_host(host, |host| host.drive.process_ended());
         }
     }
 
     /// Kills the host's process (`kill -9`): what it wrote stays, synced or not. A process may kill
     /// itself; then the calling task goes on until it next waits, without any effect.
     pub fn kill(&self, host: HostId) {
-        self.close(host, "is killed");
+        self.exit_process(host, "is killed");
     }
 
     /// Takes the host's power away: the process dies, and what was not synced is kept, lost or torn.
     /// The power is back when a process is started again.
     pub fn power_loss(&self, host: HostId) {
         self.inner.core.record(&self.name(host), format_args!("fault: power loss"));
-        self.end(host, "loses power");
-        self.inner.wires.power_lost(host);
-        self.with(host, |host| host.drive.lose_power());
+        self.stop_process(host, "loses power");
+        self.inner.network.power_lost(host);
+        self.with_host(host, |host| host.drive.lose_power());
     }
 
     /// Stops the host's process for a while (`SIGSTOP`): its tasks do nothing, its sockets stay open.
-    pub fn pause(&self, host: HostId, time: Duration) {
-        self.inner.core.record(&self.name(host), format_args!("fault: pause {time:?}"));
-        let until = self.elapsed() + time;
-        self.with(host, |host| {
+    pub fn pause(&self, host: HostId, duration: Duration) {
+        self.inner.core.record(&self.name(host), format_args!("fault: pause {duration:?}"));
+        let deadline = self.elapsed() + duration;
+        self.with_host(host, |host| {
             if let Some(running) = &host.running {
                 let mut running = running.borrow_mut();
-                running.paused_until = running.paused_until.max(until);
+                running.paused_until = running.paused_until.max(deadline);
             }
         });
     }
 
     /// Moves the host's wall clock.
-    pub fn jump_clock(&self, host: HostId, by_ms: i64) {
-        self.inner.core.record(&self.name(host), format_args!("fault: clock jumps {by_ms} ms"));
-        self.with(host, |host| host.ahead_ms.fetch_add(by_ms, Ordering::Relaxed));
+    pub fn jump_clock(&self, host: HostId, delta_ms: i64) {
+        self.inner.core.record(&self.name(host), format_args!("fault: clock jumps {delta_ms} ms"));
+        self.with_host(host, |host| host.skew_ms.fetch_add(delta_ms, Ordering::Relaxed));
     }
 
     /// Breaks the host's disk.
     pub fn disk(&self, host: HostId) -> DiskControl {
-        self.with(host, |host| DiskControl {
+        self.with_host(host, |host| DiskControl {
             core: Arc::clone(&self.inner.core),
             name: Arc::clone(&host.name),
             drive: Arc::clone(&host.drive),
@@ -327,24 +333,24 @@ impl Simulation {
     /// Changes how long the host's blocking work takes.
     pub fn set_pool_latency(&self, host: HostId, latency: PoolLatency) {
         self.inner.core.record(&self.name(host), format_args!("fault: {latency:?}"));
-        self.with(host, |host| *locked(&host.latency) = latency);
+        self.with_host(host, |host| *locked(&host.latency) = latency);
     }
 
     // Network and bucket.
 
     /// Lets nothing get from one host to another. What is on its way arrives after the healing.
-    pub fn cut(&self, from: HostId, to: HostId) {
+    pub fn block_link(&self, from: HostId, to: HostId) {
         let to_name = self.name(to);
         self.inner.core.record(&self.name(from), format_args!("fault: cut to {to_name}"));
-        self.inner.wires.cut(from, to);
+        self.inner.network.block_link(from, to);
     }
 
     /// Undoes [`Simulation::cut`].
     pub fn heal(&self, from: HostId, to: HostId) {
-        if self.inner.wires.is_cut(from, to) {
+        if self.inner.network.is_blocked(from, to) {
             let to_name = self.name(to);
             self.inner.core.record(&self.name(from), format_args!("heal to {to_name}"));
-            self.inner.wires.heal(from, to);
+            self.inner.network.heal(from, to);
         }
     }
 
@@ -359,41 +365,41 @@ impl Simulation {
 
     /// Changes how the network misbehaves.
     pub fn set_net_faults(&self, faults: NetFaults) {
-        self.note(format_args!("fault: {faults:?}"));
-        self.inner.wires.set_faults(faults);
+        self.record(format_args!("fault: {faults:?}"));
+        self.inner.network.set_faults(faults);
     }
 
     /// Changes how the bucket misbehaves.
     pub fn set_bucket_faults(&self, faults: BucketFaults) {
-        self.note(format_args!("fault: {faults:?}"));
+        self.record(format_args!("fault: {faults:?}"));
         self.inner.store.set_faults(faults);
     }
 
     /// How often it has, by what went wrong: `request_refused`, `answer_lost`, `late_success`, `stale_list`.
-    pub fn bucket_mishaps(&self) -> BTreeMap<&'static str, u64> {
-        self.inner.store.mishaps()
+    pub fn bucket_fault_counts(&self) -> BTreeMap<&'static str, u64> {
+        self.inner.store.fault_counts()
     }
 
     /// Waits at most `time` until the bucket has done for a host what `is_it` knows by its line in the trace, such as
     /// `delete KEY`. One can wait at a time.
-    pub async fn hold_at_bucket(
+    pub async fn hold_bucket_response(
         &self,
         host: HostId,
-        is_it: fn(&str) -> bool,
-        time: Duration,
-    ) -> Option<Held> {
-        self.within(time, self.inner.store.hold(host, is_it)).await?.ok()
+        matches: fn(&str) -> bool,
+        duration: Duration,
+    ) -> Option<ResponseHold> {
+        self.timeout(duration, self.inner.store.set_breakpoint(host, matches)).await?.ok()
     }
 }
 
 /// Polls a process's tasks, except while it is paused, until they are done or it is dead.
-struct Runner {
+struct ProcessRunner {
     process: Arc<Process>,
-    running: Rc<RefCell<Running>>,
+    running: Rc<RefCell<ProcessTasks>>,
     pause: Option<Pin<Box<tokio::time::Sleep>>>,
 }
 
-impl Future for Runner {
+impl Future for ProcessRunner {
     type Output = ();
 
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
@@ -404,8 +410,8 @@ impl Future for Runner {
             running.paused_until
         };
         if this.process.is_alive() && paused_until > this.process.core.elapsed() {
-            let until = this.process.core.instant(paused_until);
-            let mut pause = Box::pin(tokio::time::sleep_until(until));
+            let deadline = this.process.core.instant(paused_until);
+            let mut pause = Box::pin(tokio::time::sleep_until(deadline));
             if pause.as_mut().poll(cx).is_pending() {
                 this.pause = Some(pause);
                 return Poll::Pending;
@@ -415,8 +421,8 @@ impl Future for Runner {
         let Some(mut tasks) = this.running.borrow_mut().tasks.take() else {
             return Poll::Ready(());
         };
-        let polled = Pin::new(&mut tasks).poll(cx);
-        if polled.is_pending() && this.process.is_alive() {
+        let result = Pin::new(&mut tasks).poll(cx);
+        if result.is_pending() && this.process.is_alive() {
             this.running.borrow_mut().tasks = Some(tasks);
             return Poll::Pending;
         }

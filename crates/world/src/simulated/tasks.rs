@@ -12,7 +12,7 @@ use crate::clock::LocalFuture;
 use crate::tasks::{Pool, ShardHandle, Tasks, spawn_local};
 
 use super::host::{Process, locked};
-use super::random::Random;
+use super::random::SeededRng;
 
 /// How long a piece of work waits before it is done; drawn for each.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,13 +35,13 @@ impl Default for PoolLatency {
 pub(super) struct SimulatedTasks {
     process: Arc<Process>,
     latency: Arc<Mutex<PoolLatency>>,
-    random: Mutex<Random>,
+    rng: Mutex<SeededRng>,
 }
 
 impl SimulatedTasks {
     pub(super) fn new(process: Arc<Process>, latency: Arc<Mutex<PoolLatency>>) -> Self {
-        let random = Mutex::new(process.random("pools"));
-        Self { process, latency, random }
+        let rng = Mutex::new(process.random("pools"));
+        Self { process, latency, rng }
     }
 }
 
@@ -55,14 +55,14 @@ impl Tasks for SimulatedTasks {
         name: String,
         main: Box<dyn FnOnce() -> LocalFuture<()> + Send>,
     ) -> ShardHandle {
-        let (handle, tell) = ShardHandle::new();
+        let (handle, exit_tx) = ShardHandle::new();
         self.process.record(format_args!("shard {name} starts"));
         let process = Arc::clone(&self.process);
         spawn_local(async move {
-            let ended = AssertUnwindSafe(async move { main().await }).catch_unwind().await;
+            let result = AssertUnwindSafe(async move { main().await }).catch_unwind().await;
             process.record(format_args!("shard {name} ends"));
             // The handle may have been dropped: then nobody waits for the shard.
-            let _ = tell.send(ended.map_err(|_| "panicked".to_owned()));
+            let _ = exit_tx.send(result.map_err(|_| "panicked".to_owned()));
         });
         handle
     }
@@ -75,11 +75,11 @@ impl Tasks for SimulatedTasks {
                 Pool::Read | Pool::Write | Pool::Schemas | Pool::Codecs => &latency.read,
                 Pool::Files | Pool::Clean => &latency.files,
             };
-            locked(&self.random).duration(range)
+            locked(&self.rng).duration(range)
         };
-        let until = self.process.core.instant(self.process.core.elapsed() + latency);
+        let deadline = self.process.core.instant(self.process.core.elapsed() + latency);
         spawn_local(async move {
-            tokio::time::sleep_until(until).await;
+            tokio::time::sleep_until(deadline).await;
             work();
         });
     }

@@ -22,9 +22,9 @@ impl Trace {
     }
 
     /// Adds an event.
-    pub(super) fn record(&mut self, at: Duration, who: &str, what: fmt::Arguments<'_>) {
+    pub(super) fn record(&mut self, time: Duration, source: &str, event: fmt::Arguments<'_>) {
         self.line.clear();
-        write!(self.line, "{:>5}.{:06} {who} {what}", at.as_secs(), at.subsec_micros())
+        write!(self.line, "{:>5}.{:06} {source} {event}", time.as_secs(), time.subsec_micros())
             .expect("writing to a string cannot fail");
         self.hash = self.hash.rotate_left(5) ^ digest(self.line.as_bytes());
         self.hash = self.hash.wrapping_mul(0x9e37_79b9_7f4a_7c15);
@@ -55,11 +55,13 @@ impl Trace {
         if self.hash == other.hash && self.events == other.events {
             return None;
         }
-        let kept = self.lines.len().max(other.lines.len());
+        let line_count = self.lines.len().max(other.lines.len());
         let line =
-            |trace: &'a Self, at: usize| trace.lines.get(at).map_or("(none)", String::as_str);
-        let at = (0..kept).find(|at| line(self, *at) != line(other, *at)).unwrap_or(kept);
-        Some((at, line(self, at), line(other, at)))
+            |trace: &'a Self, index: usize| trace.lines.get(index).map_or("(none)", String::as_str);
+        let index = (0..line_count)
+            .find(|index| line(self, *index) != line(other, *index))
+            .unwrap_or(line_count);
+        Some((index, line(self, index), line(other, index)))
     }
 }
 
@@ -76,17 +78,17 @@ mod tests {
     }
 
     #[test]
-    fn the_order_of_events_matters() {
+    fn hash_depends_on_event_order() {
         assert_eq!(trace(&["x", "y"]).hash(), trace(&["x", "y"]).hash());
         assert_ne!(trace(&["x", "y"]).hash(), trace(&["y", "x"]).hash());
     }
 
     #[test]
-    fn two_traces_tell_where_they_part() {
-        let (one, two) = (trace(&["x", "y"]), trace(&["x", "z"]));
-        let (at, left, right) = one.first_difference(&two).unwrap();
-        assert_eq!((at, left.ends_with('y'), right.ends_with('z')), (1, true, true));
-        assert_eq!(one.first_difference(&one), None);
-        assert_eq!(one.first_difference(&trace(&["x"])).unwrap().2, "(none)");
+    fn first_difference_finds_where_traces_diverge() {
+        let (first, second) = (trace(&["x", "y"]), trace(&["x", "z"]));
+        let (index, left, right) = first.first_difference(&second).unwrap();
+        assert_eq!((index, left.ends_with('y'), right.ends_with('z')), (1, true, true));
+        assert_eq!(first.first_difference(&first), None);
+        assert_eq!(first.first_difference(&trace(&["x"])).unwrap().2, "(none)");
     }
 }

@@ -11,8 +11,8 @@ use std::io;
 use std::ops::Bound;
 use std::path::{Component, Path};
 
-use super::content::{Content, Keep};
-use super::random::Random;
+use super::content::{FileContent, Survival};
+use super::random::SeededRng;
 
 /// The folder `/`.
 const ROOT: Inode = Inode(0);
@@ -25,25 +25,25 @@ const FILE_LEN_MAX: u64 = 1 << 28;
 pub(super) struct Inode(u64);
 
 /// (folder, name) → file or folder.
-type Names = BTreeMap<(Inode, String), Inode>;
+type DirEntries = BTreeMap<(Inode, String), Inode>;
 
 /// One change of names, which a crash keeps whole or not at all.
-type NameChange = Vec<((Inode, String), Option<Inode>)>;
+type EntryChange = Vec<((Inode, String), Option<Inode>)>;
 
 #[derive(Clone, Debug)]
 enum Node {
-    File(Content),
-    Folder,
+    File(FileContent),
+    Dir,
 }
 
 /// A disk.
 #[derive(Clone, Debug)]
 pub(super) struct Volume {
     nodes: BTreeMap<Inode, Node>,
-    next: u64,
-    names: Names,
-    synced_names: Names,
-    unsynced_names: Vec<NameChange>,
+    next_inode: u64,
+    entries: DirEntries,
+    synced_entries: DirEntries,
+    unsynced_changes: Vec<EntryChange>,
     capacity: u64,
     used: u64,
 }
@@ -56,11 +56,11 @@ impl Volume {
     /// An empty disk of `capacity` bytes.
     pub(super) fn new(capacity: u64) -> Self {
         Self {
-            nodes: BTreeMap::from([(ROOT, Node::Folder)]),
-            next: 1,
-            names: Names::new(),
-            synced_names: Names::new(),
-            unsynced_names: Vec::new(),
+            nodes: BTreeMap::from([(ROOT, Node::Dir)]),
+            next_inode: 1,
+            entries: DirEntries::new(),
+            synced_entries: DirEntries::new(),
+            unsynced_changes: Vec::new(),
             capacity,
             used: 0,
         }
@@ -70,56 +70,56 @@ impl Volume {
 
     /// What `path` names.
     pub(super) fn find(&self, path: &Path) -> Option<Inode> {
-        let mut at = ROOT;
+        let mut inode = ROOT;
         for component in path.components() {
             match component {
                 Component::RootDir | Component::CurDir => {}
                 Component::Normal(name) => {
-                    at = *self.names.get(&(at, name.to_str()?.to_owned()))?;
+                    inode = *self.entries.get(&(inode, name.to_str()?.to_owned()))?;
                 }
                 Component::ParentDir | Component::Prefix(_) => return None,
             }
         }
-        Some(at)
+        Some(inode)
     }
 
-    fn slot(&self, path: &Path) -> io::Result<(Inode, String)> {
+    fn entry_key(&self, path: &Path) -> io::Result<(Inode, String)> {
         let name = path.file_name().and_then(|name| name.to_str());
         let name = name.ok_or_else(|| io::Error::from(io::ErrorKind::InvalidInput))?;
-        let folder = self.find(path.parent().unwrap_or(Path::new("/")));
-        match folder {
-            Some(folder) if self.is_folder(folder) => Ok((folder, name.to_owned())),
+        let dir = self.find(path.parent().unwrap_or(Path::new("/")));
+        match dir {
+            Some(dir) if self.is_dir(dir) => Ok((dir, name.to_owned())),
             Some(_) => Err(io::ErrorKind::NotADirectory.into()),
             None => Err(not_found(path)),
         }
     }
 
-    pub(super) fn is_folder(&self, inode: Inode) -> bool {
-        matches!(self.nodes.get(&inode), Some(Node::Folder))
+    pub(super) fn is_dir(&self, inode: Inode) -> bool {
+        matches!(self.nodes.get(&inode), Some(Node::Dir))
     }
 
-    fn change_names(&mut self, change: NameChange) {
-        apply(&mut self.names, &change);
-        self.unsynced_names.push(change);
+    fn change_entries(&mut self, change: EntryChange) {
+        apply(&mut self.entries, &change);
+        self.unsynced_changes.push(change);
     }
 
-    fn add(&mut self, slot: (Inode, String), node: Node) -> Inode {
-        let inode = Inode(self.next);
-        self.next += 1;
+    fn add(&mut self, key: (Inode, String), node: Node) -> Inode {
+        let inode = Inode(self.next_inode);
+        self.next_inode += 1;
         self.nodes.insert(inode, node);
-        self.change_names(vec![(slot, Some(inode))]);
+        self.change_entries(vec![(key, Some(inode))]);
         inode
     }
 
     /// Opens a file, creating it if `create`.
-    pub(super) fn open(&mut self, path: &Path, create: bool, new: bool) -> io::Result<Inode> {
+    pub(super) fn open(&mut self, path: &Path, create: bool, exclusive: bool) -> io::Result<Inode> {
         match self.find(path) {
-            Some(_) if new => Err(io::ErrorKind::AlreadyExists.into()),
-            Some(inode) if self.is_folder(inode) => Err(io::ErrorKind::IsADirectory.into()),
+            Some(_) if exclusive => Err(io::ErrorKind::AlreadyExists.into()),
+            Some(inode) if self.is_dir(inode) => Err(io::ErrorKind::IsADirectory.into()),
             Some(inode) => Ok(inode),
             None if create => {
-                let slot = self.slot(path)?;
-                Ok(self.add(slot, Node::File(Content::default())))
+                let key = self.entry_key(path)?;
+                Ok(self.add(key, Node::File(FileContent::default())))
             }
             None => Err(not_found(path)),
         }
@@ -127,36 +127,36 @@ impl Volume {
 
     pub(super) fn remove_file(&mut self, path: &Path) -> io::Result<()> {
         let inode = self.find(path).ok_or_else(|| not_found(path))?;
-        if self.is_folder(inode) {
+        if self.is_dir(inode) {
             return Err(io::ErrorKind::IsADirectory.into());
         }
-        let slot = self.slot(path)?;
-        self.used -= self.content(inode)?.takes();
-        self.change_names(vec![(slot, None)]);
+        let key = self.entry_key(path)?;
+        self.used -= self.content(inode)?.allocated_bytes();
+        self.change_entries(vec![(key, None)]);
         Ok(())
     }
 
     pub(super) fn remove_dir_all(&mut self, path: &Path) -> io::Result<()> {
         let Some(inode) = self.find(path) else { return Ok(()) };
-        if !self.is_folder(inode) {
+        if !self.is_dir(inode) {
             return Err(io::ErrorKind::NotADirectory.into());
         }
         for (name, child) in self.children(inode) {
             let child_path = path.join(name);
-            if self.is_folder(child) {
+            if self.is_dir(child) {
                 self.remove_dir_all(&child_path)?;
             } else {
                 self.remove_file(&child_path)?;
             }
         }
-        let slot = self.slot(path)?;
-        self.change_names(vec![(slot, None)]);
+        let key = self.entry_key(path)?;
+        self.change_entries(vec![(key, None)]);
         Ok(())
     }
 
     pub(super) fn rename(&mut self, from: &Path, to: &Path) -> io::Result<()> {
         let inode = self.find(from).ok_or_else(|| not_found(from))?;
-        let (old, new) = (self.slot(from)?, self.slot(to)?);
+        let (old, new) = (self.entry_key(from)?, self.entry_key(to)?);
         if old == new {
             return Ok(());
         }
@@ -164,45 +164,45 @@ impl Volume {
             return Err(io::ErrorKind::InvalidInput.into());
         }
         if let Some(replaced) = self.find(to) {
-            match (self.is_folder(inode), self.is_folder(replaced)) {
+            match (self.is_dir(inode), self.is_dir(replaced)) {
                 (false, true) => return Err(io::ErrorKind::IsADirectory.into()),
                 (true, false) => return Err(io::ErrorKind::NotADirectory.into()),
                 (true, true) if !self.children(replaced).is_empty() => {
                     return Err(io::ErrorKind::DirectoryNotEmpty.into());
                 }
                 (true, true) => {}
-                (false, false) => self.used -= self.content(replaced)?.takes(),
+                (false, false) => self.used -= self.content(replaced)?.allocated_bytes(),
             }
         }
-        self.change_names(vec![(old, None), (new, Some(inode))]);
+        self.change_entries(vec![(old, None), (new, Some(inode))]);
         Ok(())
     }
 
     /// Swaps the names of two files.
     pub(super) fn exchange(&mut self, from: &Path, to: &Path) -> io::Result<()> {
-        let (one, other) = (
+        let (first, second) = (
             self.find(from).ok_or_else(|| not_found(from))?,
             self.find(to).ok_or_else(|| not_found(to))?,
         );
-        if self.is_folder(one) || self.is_folder(other) {
+        if self.is_dir(first) || self.is_dir(second) {
             return Err(io::ErrorKind::IsADirectory.into());
         }
-        let (from, to) = (self.slot(from)?, self.slot(to)?);
-        self.change_names(vec![(from, Some(other)), (to, Some(one))]);
+        let (from, to) = (self.entry_key(from)?, self.entry_key(to)?);
+        self.change_entries(vec![(from, Some(second)), (to, Some(first))]);
         Ok(())
     }
 
     pub(super) fn create_dir_all(&mut self, path: &Path) -> io::Result<()> {
-        let mut at = Path::new("/").to_path_buf();
+        let mut current = Path::new("/").to_path_buf();
         for component in path.components() {
             let Component::Normal(name) = component else { continue };
-            at.push(name);
-            match self.find(&at) {
-                Some(inode) if self.is_folder(inode) => {}
+            current.push(name);
+            match self.find(&current) {
+                Some(inode) if self.is_dir(inode) => {}
                 Some(_) => return Err(io::ErrorKind::NotADirectory.into()),
                 None => {
-                    let slot = self.slot(&at)?;
-                    self.add(slot, Node::Folder);
+                    let key = self.entry_key(&current)?;
+                    self.add(key, Node::Dir);
                 }
             }
         }
@@ -210,30 +210,30 @@ impl Volume {
     }
 
     /// The names in a folder, sorted.
-    pub(super) fn children(&self, folder: Inode) -> Vec<(String, Inode)> {
-        let from = (folder, String::new());
-        let to = (Inode(folder.0 + 1), String::new());
+    pub(super) fn children(&self, dir: Inode) -> Vec<(String, Inode)> {
+        let from = (dir, String::new());
+        let to = (Inode(dir.0 + 1), String::new());
         let range = (Bound::Included(from), Bound::Excluded(to));
-        self.names.range(range).map(|((_, name), inode)| (name.clone(), *inode)).collect()
+        self.entries.range(range).map(|((_, name), inode)| (name.clone(), *inode)).collect()
     }
 
     /// Makes the waiting changes that touch a folder safe.
     pub(super) fn sync_dir(&mut self, path: &Path) -> io::Result<()> {
-        let folder = self.find(path).ok_or_else(|| not_found(path))?;
-        let waiting = std::mem::take(&mut self.unsynced_names);
-        for change in waiting {
-            if change.iter().any(|((touched, _), _)| *touched == folder) {
-                apply(&mut self.synced_names, &change);
+        let dir = self.find(path).ok_or_else(|| not_found(path))?;
+        let pending = std::mem::take(&mut self.unsynced_changes);
+        for change in pending {
+            if change.iter().any(|((parent, _), _)| *parent == dir) {
+                apply(&mut self.synced_entries, &change);
             } else {
-                self.unsynced_names.push(change);
+                self.unsynced_changes.push(change);
             }
         }
         Ok(())
     }
 
     pub(super) fn sync(&mut self) {
-        for change in std::mem::take(&mut self.unsynced_names) {
-            apply(&mut self.synced_names, &change);
+        for change in std::mem::take(&mut self.unsynced_changes) {
+            apply(&mut self.synced_entries, &change);
         }
         for node in self.nodes.values_mut() {
             if let Node::File(content) = node {
@@ -244,18 +244,18 @@ impl Volume {
 
     // Content.
 
-    fn content(&self, inode: Inode) -> io::Result<&Content> {
+    fn content(&self, inode: Inode) -> io::Result<&FileContent> {
         match self.nodes.get(&inode) {
             Some(Node::File(content)) => Ok(content),
-            Some(Node::Folder) => Err(io::ErrorKind::IsADirectory.into()),
+            Some(Node::Dir) => Err(io::ErrorKind::IsADirectory.into()),
             None => Err(io::ErrorKind::NotFound.into()),
         }
     }
 
-    fn content_mut(&mut self, inode: Inode) -> io::Result<&mut Content> {
+    fn content_mut(&mut self, inode: Inode) -> io::Result<&mut FileContent> {
         match self.nodes.get_mut(&inode) {
             Some(Node::File(content)) => Ok(content),
-            Some(Node::Folder) => Err(io::ErrorKind::IsADirectory.into()),
+            Some(Node::Dir) => Err(io::ErrorKind::IsADirectory.into()),
             None => Err(io::ErrorKind::NotFound.into()),
         }
     }
@@ -267,24 +267,24 @@ impl Volume {
     pub(super) fn read(&self, inode: Inode, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
         let bytes = &self.content(inode)?.bytes;
         let start = usize::try_from(offset).unwrap_or(usize::MAX).min(bytes.len());
-        let found = &bytes[start..];
-        let read = found.len().min(buffer.len());
-        buffer[..read].copy_from_slice(&found[..read]);
+        let available = &bytes[start..];
+        let read = available.len().min(buffer.len());
+        buffer[..read].copy_from_slice(&available[..read]);
         Ok(read)
     }
 
     /// Writes as much as there is space for; `StorageFull` if that was not all.
     pub(super) fn write(&mut self, inode: Inode, bytes: &[u8], offset: u64) -> io::Result<()> {
-        let taken = self.content(inode)?.takes();
-        let len_max = taken.saturating_add(self.available()).min(FILE_LEN_MAX);
-        let room = len_max.max(taken).saturating_sub(offset);
-        let fits = bytes.len().min(usize::try_from(room).unwrap_or(usize::MAX));
-        if fits > 0 {
+        let allocated = self.content(inode)?.allocated_bytes();
+        let len_max = allocated.saturating_add(self.available()).min(FILE_LEN_MAX);
+        let writable = len_max.max(allocated).saturating_sub(offset);
+        let write_len = bytes.len().min(usize::try_from(writable).unwrap_or(usize::MAX));
+        if write_len > 0 {
             let content = self.content_mut(inode)?;
-            content.write(&bytes[..fits], usize::try_from(offset).map_err(io::Error::other)?);
-            self.used += self.content(inode)?.takes() - taken;
+            content.write(&bytes[..write_len], usize::try_from(offset).map_err(io::Error::other)?);
+            self.used += self.content(inode)?.allocated_bytes() - allocated;
         }
-        if fits < bytes.len() {
+        if write_len < bytes.len() {
             return Err(io::Error::new(io::ErrorKind::StorageFull, "no space left on the volume"));
         }
         Ok(())
@@ -295,19 +295,19 @@ impl Volume {
             return Err(io::ErrorKind::FileTooLarge.into());
         }
         let content = self.content_mut(inode)?;
-        let taken = content.takes();
+        let allocated = content.allocated_bytes();
         content.set_len(usize::try_from(len).map_err(io::Error::other)?);
-        self.used = self.used - taken + len;
+        self.used = self.used - allocated + len;
         Ok(())
     }
 
     /// Gets blocks up to `len`, all or none.
-    pub(super) fn reserve(&mut self, inode: Inode, len: u64) -> io::Result<()> {
-        let more = len.saturating_sub(self.content(inode)?.takes());
-        if more > self.available() {
+    pub(super) fn preallocate(&mut self, inode: Inode, len: u64) -> io::Result<()> {
+        let additional = len.saturating_sub(self.content(inode)?.allocated_bytes());
+        if additional > self.available() {
             return Err(io::Error::new(io::ErrorKind::StorageFull, "no space left on the volume"));
         }
-        self.used += more;
+        self.used += additional;
         let content = self.content_mut(inode)?;
         content.reserved = content.reserved.max(len);
         Ok(())
@@ -320,31 +320,31 @@ impl Volume {
 
     /// A sync of the file has failed.
     pub(super) fn fail_sync(&mut self, inode: Inode) -> io::Result<()> {
-        self.content_mut(inode)?.give_up();
+        self.content_mut(inode)?.fail_sync();
         Ok(())
     }
 
     /// A sync of everything has failed.
-    pub(super) fn fail_sync_of_all(&mut self) {
+    pub(super) fn fail_volume_sync(&mut self) {
         for node in self.nodes.values_mut() {
             if let Node::File(content) = node {
-                content.give_up();
+                content.fail_sync();
             }
         }
     }
 
     /// What is not waiting to be synced goes from memory: reads find what is on the medium.
-    pub(super) fn forget_cached(&mut self, inode: Inode, offset: u64, len: u64) -> io::Result<()> {
-        let byte = |offset| usize::try_from(offset).map_err(io::Error::other);
-        let (from, to) = (byte(offset)?, byte(offset.saturating_add(len))?);
-        self.content_mut(inode)?.forget_cached(from, to);
+    pub(super) fn drop_cached(&mut self, inode: Inode, offset: u64, len: u64) -> io::Result<()> {
+        let to_usize = |offset| usize::try_from(offset).map_err(io::Error::other);
+        let (from, to) = (to_usize(offset)?, to_usize(offset.saturating_add(len))?);
+        self.content_mut(inode)?.drop_cached(from, to);
         Ok(())
     }
 
     /// Flips one bit, on the medium as well: a later power loss does not repair it.
-    pub(super) fn rot(&mut self, inode: Inode, offset: u64, bit: u8) -> io::Result<()> {
-        let at = usize::try_from(offset).map_err(io::Error::other)?;
-        self.content_mut(inode)?.rot(at, 1 << (bit % 8))
+    pub(super) fn corrupt(&mut self, inode: Inode, offset: u64, bit: u8) -> io::Result<()> {
+        let position = usize::try_from(offset).map_err(io::Error::other)?;
+        self.content_mut(inode)?.corrupt(position, 1 << (bit % 8))
     }
 
     // The whole.
@@ -362,56 +362,56 @@ impl Volume {
     }
 
     /// Takes the power away: what was not synced is kept, lost or torn, as `random` has it.
-    pub(super) fn lose_power(&mut self, random: &mut Random) {
-        let waiting = std::mem::take(&mut self.unsynced_names);
-        let keep = Keep::draw(random, waiting.len());
-        for (at, change) in waiting.iter().enumerate() {
-            if keep.keeps(at, random) {
-                apply(&mut self.synced_names, change);
+    pub(super) fn lose_power(&mut self, rng: &mut SeededRng) {
+        let pending = std::mem::take(&mut self.unsynced_changes);
+        let survival = Survival::draw(rng, pending.len());
+        for (index, change) in pending.iter().enumerate() {
+            if survival.survives(index, rng) {
+                apply(&mut self.synced_entries, change);
             }
         }
-        self.names = self.synced_names.clone();
-        self.forget_unnamed();
+        self.entries = self.synced_entries.clone();
+        self.free_unlinked();
         for node in self.nodes.values_mut() {
             if let Node::File(content) = node {
-                content.lose_power(random);
+                content.lose_power(rng);
             }
         }
-        self.used = self.measure();
+        self.used = self.compute_usage();
     }
 
     /// Drops files that have no name any more, now that no process holds them open.
-    pub(super) fn forget_unnamed(&mut self) {
-        let waiting = self.unsynced_names.iter().flatten().filter_map(|(_, inode)| *inode);
-        let mut named: Vec<Inode> = waiting.chain([ROOT]).collect();
-        let mut kept = BTreeMap::new();
-        while let Some(inode) = named.pop() {
+    pub(super) fn free_unlinked(&mut self) {
+        let pending = self.unsynced_changes.iter().flatten().filter_map(|(_, inode)| *inode);
+        let mut reachable: Vec<Inode> = pending.chain([ROOT]).collect();
+        let mut live = BTreeMap::new();
+        while let Some(inode) = reachable.pop() {
             let Some(node) = self.nodes.remove(&inode) else { continue };
             let range = (inode, String::new())..(Inode(inode.0 + 1), String::new());
-            for names in [&self.names, &self.synced_names] {
-                named.extend(names.range(range.clone()).map(|(_, child)| *child));
+            for entries in [&self.entries, &self.synced_entries] {
+                reachable.extend(entries.range(range.clone()).map(|(_, child)| *child));
             }
-            kept.insert(inode, node);
+            live.insert(inode, node);
         }
-        self.nodes = kept;
-        self.synced_names.retain(|(folder, _), _| self.nodes.contains_key(folder));
-        self.names.retain(|(folder, _), _| self.nodes.contains_key(folder));
+        self.nodes = live;
+        self.synced_entries.retain(|(dir, _), _| self.nodes.contains_key(dir));
+        self.entries.retain(|(dir, _), _| self.nodes.contains_key(dir));
     }
 
-    fn measure(&self) -> u64 {
-        let contents = self.names.values().filter_map(|inode| self.content(*inode).ok());
-        contents.map(Content::takes).sum()
+    fn compute_usage(&self) -> u64 {
+        let contents = self.entries.values().filter_map(|inode| self.content(*inode).ok());
+        contents.map(FileContent::allocated_bytes).sum()
     }
 }
 
-fn apply(names: &mut Names, change: &NameChange) {
-    for (slot, inode) in change {
+fn apply(entries: &mut DirEntries, change: &EntryChange) {
+    for (key, inode) in change {
         match inode {
             Some(inode) => {
-                names.insert(slot.clone(), *inode);
+                entries.insert(key.clone(), *inode);
             }
             None => {
-                names.remove(slot);
+                entries.remove(key);
             }
         }
     }
@@ -419,18 +419,18 @@ fn apply(names: &mut Names, change: &NameChange) {
 
 #[cfg(test)]
 mod tests {
-    use super::super::content::SECTOR;
+    use super::super::content::SECTOR_BYTES;
     use super::*;
 
-    fn random(seed: u64) -> Random {
-        Random::new(seed, &["volume"])
+    fn seeded_rng(seed: u64) -> SeededRng {
+        SeededRng::new(seed, &["volume"])
     }
 
     /// What is left of one file after each of many power losses.
-    fn remains(volume: &Volume, path: &str) -> Vec<Option<Vec<u8>>> {
+    fn after_power_losses(volume: &Volume, path: &str) -> Vec<Option<Vec<u8>>> {
         let after = |seed| {
             let mut volume = volume.clone();
-            volume.lose_power(&mut random(seed));
+            volume.lose_power(&mut seeded_rng(seed));
             let inode = volume.find(Path::new(path))?;
             Some(volume.content(inode).unwrap().bytes.clone())
         };
@@ -447,99 +447,116 @@ mod tests {
     }
 
     #[test]
-    fn what_was_synced_survives() {
+    fn synced_data_survives_a_power_loss() {
         let (volume, _) = synced_file("/f", &[7; 3000]);
-        assert!(remains(&volume, "/f").iter().all(|left| left.as_deref() == Some(&[7; 3000])));
+        assert!(
+            after_power_losses(&volume, "/f")
+                .iter()
+                .all(|recovered| recovered.as_deref() == Some(&[7; 3000]))
+        );
     }
 
     #[test]
-    fn what_was_not_synced_is_kept_lost_or_torn_by_sector() {
+    fn unsynced_data_is_kept_lost_or_torn_by_sector() {
         let (mut volume, inode) = synced_file("/f", &[1; 1024]);
         volume.write(inode, &[2; 2048], 512).unwrap();
-        let left: Vec<Vec<u8>> = remains(&volume, "/f").into_iter().flatten().collect();
+        let recovered: Vec<Vec<u8>> =
+            after_power_losses(&volume, "/f").into_iter().flatten().collect();
         let new: Vec<u8> = [vec![1; 512], vec![2; 2048]].concat();
-        assert!(left.contains(&new), "it can survive whole");
-        assert!(left.contains(&vec![1; 1024]), "it can be lost whole");
-        let torn = |bytes: &&Vec<u8>| bytes.len() == 2560 && **bytes != new;
-        assert!(left.iter().any(|bytes| torn(&bytes)), "it can be torn");
-        for bytes in &left {
+        assert!(recovered.contains(&new), "it can survive whole");
+        assert!(recovered.contains(&vec![1; 1024]), "it can be lost whole");
+        let is_torn = |bytes: &&Vec<u8>| bytes.len() == 2560 && **bytes != new;
+        assert!(recovered.iter().any(|bytes| is_torn(&bytes)), "it can be torn");
+        for bytes in &recovered {
             assert_eq!(bytes[..512], [1; 512], "a sector that was not written again stays");
-            for sector in bytes[512..].chunks(SECTOR) {
+            for sector in bytes[512..].chunks(SECTOR_BYTES) {
                 assert!(sector.iter().all(|byte| *byte == sector[0]), "a sector is whole");
             }
         }
         let lost_before_kept =
             |bytes: &&Vec<u8>| bytes.len() == 2560 && bytes[512] != 2 && bytes[2559] == 2;
-        assert!(left.iter().any(|bytes| lost_before_kept(&bytes)), "order is no promise");
+        assert!(recovered.iter().any(|bytes| lost_before_kept(&bytes)), "order is no promise");
     }
 
     #[test]
-    fn an_unsynced_truncation_can_come_undone() {
+    fn unsynced_truncation_can_be_reverted() {
         let (mut volume, inode) = synced_file("/f", &[1; 2000]);
         volume.set_len(inode, 100).unwrap();
-        let left = remains(&volume, "/f");
-        assert!(left.contains(&Some(vec![1; 100])));
-        assert!(left.contains(&Some(vec![1; 2000])));
+        let recovered = after_power_losses(&volume, "/f");
+        assert!(recovered.contains(&Some(vec![1; 100])));
+        assert!(recovered.contains(&Some(vec![1; 2000])));
         volume.sync_data(inode).unwrap();
-        assert!(remains(&volume, "/f").iter().all(|left| left.as_deref() == Some(&[1; 100])));
+        assert!(
+            after_power_losses(&volume, "/f")
+                .iter()
+                .all(|recovered| recovered.as_deref() == Some(&[1; 100]))
+        );
     }
 
     #[test]
-    fn a_new_name_can_be_lost_until_its_folder_is_synced() {
+    fn new_entry_can_be_lost_until_its_directory_is_synced() {
         let mut volume = Volume::new(1 << 20);
         volume.create_dir_all(Path::new("/a/b")).unwrap();
         let inode = volume.open(Path::new("/a/b/f"), true, false).unwrap();
         volume.write(inode, b"x", 0).unwrap();
         volume.sync_data(inode).unwrap();
         volume.sync_dir(Path::new("/a/b")).unwrap();
-        let gone = |left: &[Option<Vec<u8>>]| left.iter().filter(|left| left.is_none()).count();
-        assert!(gone(&remains(&volume, "/a/b/f")) > 0, "the folder's own name was not synced");
+        let count_lost = |recovered: &[Option<Vec<u8>>]| {
+            recovered.iter().filter(|recovered| recovered.is_none()).count()
+        };
+        assert!(
+            count_lost(&after_power_losses(&volume, "/a/b/f")) > 0,
+            "the folder's own name was not synced"
+        );
         volume.sync_dir(Path::new("/a")).unwrap();
         volume.sync_dir(Path::new("/")).unwrap();
-        assert_eq!(gone(&remains(&volume, "/a/b/f")), 0);
+        assert_eq!(count_lost(&after_power_losses(&volume, "/a/b/f")), 0);
     }
 
     #[test]
-    fn an_unsynced_rename_leaves_the_old_or_the_new_file_and_never_neither() {
+    fn unsynced_rename_leaves_either_the_old_or_the_new_file() {
         let (mut volume, _) = synced_file("/f", b"old");
         let inode = volume.open(Path::new("/f.tmp"), true, true).unwrap();
         volume.write(inode, b"new", 0).unwrap();
         volume.sync_data(inode).unwrap();
         volume.rename(Path::new("/f.tmp"), Path::new("/f")).unwrap();
-        let left = remains(&volume, "/f");
-        assert!(left.contains(&Some(b"old".to_vec())) && left.contains(&Some(b"new".to_vec())));
-        assert!(left.iter().all(Option::is_some));
+        let recovered = after_power_losses(&volume, "/f");
+        assert!(
+            recovered.contains(&Some(b"old".to_vec()))
+                && recovered.contains(&Some(b"new".to_vec()))
+        );
+        assert!(recovered.iter().all(Option::is_some));
         volume.sync_dir(Path::new("/")).unwrap();
-        let left = remains(&volume, "/f");
-        assert!(left.iter().all(|left| left.as_deref() == Some(b"new")));
+        let recovered = after_power_losses(&volume, "/f");
+        assert!(recovered.iter().all(|recovered| recovered.as_deref() == Some(b"new")));
     }
 
     #[test]
-    fn a_rename_can_outlive_the_content_that_was_not_synced() {
+    fn rename_can_persist_without_the_unsynced_content() {
         let (mut volume, _) = synced_file("/f", b"old");
         let inode = volume.open(Path::new("/f.tmp"), true, true).unwrap();
         volume.write(inode, b"new", 0).unwrap();
         volume.rename(Path::new("/f.tmp"), Path::new("/f")).unwrap();
         volume.sync_dir(Path::new("/")).unwrap();
-        assert!(remains(&volume, "/f").contains(&Some(Vec::new())));
+        assert!(after_power_losses(&volume, "/f").contains(&Some(Vec::new())));
     }
 
     #[test]
-    fn a_removed_file_can_come_back_until_its_folder_is_synced() {
+    fn removed_file_can_reappear_until_its_directory_is_synced() {
         let (mut volume, inode) = synced_file("/f", b"x");
         volume.remove_file(Path::new("/f")).unwrap();
         assert_eq!(volume.len(inode).unwrap(), 1, "an open file outlives its name");
-        volume.forget_unnamed();
-        let left = remains(&volume, "/f");
-        assert!(left.contains(&None) && left.contains(&Some(b"x".to_vec())));
+        volume.free_unlinked();
+        let recovered = after_power_losses(&volume, "/f");
+        assert!(recovered.contains(&None) && recovered.contains(&Some(b"x".to_vec())));
         volume.sync_dir(Path::new("/")).unwrap();
-        volume.forget_unnamed();
+        volume.free_unlinked();
         assert!(volume.len(inode).is_err());
         assert_eq!(volume.available(), volume.capacity());
     }
 
     #[test]
-    fn a_full_volume_takes_what_fits_and_says_so() {
+    fn full_volume_writes_a_prefix_and_fails() {
         let mut volume = Volume::new(1000);
         let inode = volume.open(Path::new("/f"), true, false).unwrap();
         volume.write(inode, &[1; 900], 0).unwrap();
@@ -552,7 +569,7 @@ mod tests {
     }
 
     #[test]
-    fn two_names_are_swapped_at_once() {
+    fn exchange_is_atomic() {
         let mut volume = Volume::new(1 << 20);
         for (path, byte) in [("/a", 1), ("/b", 2)] {
             let inode = volume.open(Path::new(path), true, false).unwrap();
@@ -563,21 +580,21 @@ mod tests {
         let available = volume.available();
         volume.exchange(Path::new("/a"), Path::new("/b")).unwrap();
         assert_eq!(volume.available(), available);
-        let mut found = BTreeMap::new();
+        let mut counts = BTreeMap::new();
         for seed in 0..20 {
             let mut volume = volume.clone();
-            volume.lose_power(&mut Random::new(seed, &["power"]));
+            volume.lose_power(&mut SeededRng::new(seed, &["power"]));
             let byte =
                 |path| volume.content(volume.find(Path::new(path)).unwrap()).unwrap().bytes[0];
-            *found.entry((byte("/a"), byte("/b"))).or_insert(0) += 1;
+            *counts.entry((byte("/a"), byte("/b"))).or_insert(0) += 1;
         }
-        assert_eq!(found.keys().copied().collect::<Vec<_>>(), [(1, 2), (2, 1)]);
+        assert_eq!(counts.keys().copied().collect::<Vec<_>>(), [(1, 2), (2, 1)]);
     }
 
     #[test]
-    fn what_could_not_be_synced_is_never_on_the_medium_though_a_later_sync_succeeds() {
+    fn data_of_a_failed_sync_is_lost_even_if_a_later_sync_succeeds() {
         let path = Path::new("/f");
-        let written = || {
+        let after_failed_sync = || {
             let mut volume = Volume::new(1 << 20);
             let inode = volume.open(path, true, false).unwrap();
             volume.sync_dir(Path::new("/")).unwrap();
@@ -589,29 +606,29 @@ mod tests {
             (volume, inode)
         };
         let content = |volume: &Volume, inode| volume.content(inode).unwrap().bytes.clone();
-        let on_medium = [[1; 1000].as_slice(), &[0; 600]].concat();
-        let (mut volume, inode) = written();
+        let on_disk = [[1; 1000].as_slice(), &[0; 600]].concat();
+        let (mut volume, inode) = after_failed_sync();
         assert_eq!(content(&volume, inode)[600..], [2; 1000], "it is in memory");
-        volume.forget_cached(inode, 0, 1600).unwrap();
-        assert_eq!(content(&volume, inode), on_medium);
+        volume.drop_cached(inode, 0, 1600).unwrap();
+        assert_eq!(content(&volume, inode), on_disk);
         for seed in 0..20 {
-            let (mut volume, inode) = written();
-            volume.lose_power(&mut Random::new(seed, &["power"]));
-            assert_eq!(content(&volume, inode), on_medium);
-            let (mut volume, inode) = written();
+            let (mut volume, inode) = after_failed_sync();
+            volume.lose_power(&mut SeededRng::new(seed, &["power"]));
+            assert_eq!(content(&volume, inode), on_disk);
+            let (mut volume, inode) = after_failed_sync();
             volume.write(inode, &[3; 1000], 600).unwrap();
             volume.sync_data(inode).unwrap();
-            volume.lose_power(&mut Random::new(seed, &["power"]));
+            volume.lose_power(&mut SeededRng::new(seed, &["power"]));
             assert_eq!(content(&volume, inode)[600..], [3; 1000], "it was written again");
         }
     }
 
     #[test]
-    fn what_was_reserved_can_be_written_although_the_volume_is_full() {
+    fn preallocated_blocks_are_writable_on_a_full_volume() {
         let mut volume = Volume::new(1000);
         let inode = volume.open(Path::new("/f"), true, false).unwrap();
-        volume.reserve(inode, 600).unwrap();
-        assert_eq!(volume.reserve(inode, 1001).unwrap_err().kind(), io::ErrorKind::StorageFull);
+        volume.preallocate(inode, 600).unwrap();
+        assert_eq!(volume.preallocate(inode, 1001).unwrap_err().kind(), io::ErrorKind::StorageFull);
         assert_eq!((volume.len(inode).unwrap(), volume.available()), (0, 400));
         volume.set_capacity(0);
         volume.write(inode, &[1; 600], 0).unwrap();
@@ -621,7 +638,7 @@ mod tests {
     }
 
     #[test]
-    fn removing_a_folder_can_be_half_done() {
+    fn directory_removal_can_persist_partially() {
         let mut volume = Volume::new(1 << 20);
         volume.create_dir_all(Path::new("/a")).unwrap();
         for name in ["/a/1", "/a/2"] {
@@ -631,8 +648,10 @@ mod tests {
         volume.sync_dir(Path::new("/")).unwrap();
         volume.remove_dir_all(Path::new("/a")).unwrap();
         assert!(volume.find(Path::new("/a")).is_none());
-        let one = remains(&volume, "/a/1");
-        let two = remains(&volume, "/a/2");
-        assert!(one.iter().zip(&two).any(|(one, two)| one.is_none() && two.is_some()));
+        let first = after_power_losses(&volume, "/a/1");
+        let second = after_power_losses(&volume, "/a/2");
+        assert!(
+            first.iter().zip(&second).any(|(first, second)| first.is_none() && second.is_some())
+        );
     }
 }

@@ -19,12 +19,12 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use clap::Parser;
-use e2e::cluster::{Cluster, Product, Spec};
+use e2e::cluster::{Cluster, ClusterSpec, Product};
 use e2e::kafka::Kafka;
 use e2e::launch;
 use e2e::process::Process;
-use e2e::room::{self, Room};
-use e2e::{ask, cache, server};
+use e2e::sandbox::{self, Sandbox};
+use e2e::{cache, requests, server};
 
 use self::suites::{Outcome, Suite};
 
@@ -68,11 +68,11 @@ struct Args {
 
 fn main() -> Result<ExitCode> {
     let args = Args::parse();
-    let room = Room::find("conformance", TOOLS)?.context("the suites cannot run here")?;
+    let sandbox = Sandbox::find("conformance", TOOLS)?.context("the suites cannot run here")?;
     let kafka = Kafka::find()?.context("the suites need Java and Maven")?;
     let (suites, klamm) = (Suite::build_all()?, server::klamm_binary()?);
-    if !room::is_inside() {
-        let status = room.enter(&[("KLAMM_BIN", &klamm.to_string_lossy())])?;
+    if !sandbox::is_inside() {
+        let status = sandbox.enter(&[("KLAMM_BIN", &klamm.to_string_lossy())])?;
         return Ok(if status.success() { ExitCode::SUCCESS } else { ExitCode::FAILURE });
     }
     cache::run(Command::new("ip").args(["link", "set", "lo", "up"]))?;
@@ -105,7 +105,7 @@ fn main() -> Result<ExitCode> {
             )?;
             outcomes.extend(run_all(&suite, replicated, 1, dir.path(), &logs)?);
         }
-        ensure!(broker.is_running()?, "the broker exited\n{}", broker.notes());
+        ensure!(broker.is_running()?, "the broker exited\n{}", broker.recent_output());
         ran += outcomes.len();
         unexpected += report(suite.name(), &outcomes);
     }
@@ -122,7 +122,7 @@ fn start_cluster(suite: &Suite, is_kafka: bool) -> Result<Cluster> {
     let product = if is_kafka { Product::kafka()? } else { Product::klamm()? };
     let settings = suite.settings().lines().chain(["auto.create.topics.enable=true"]);
     let settings = settings.map(str::to_owned).collect();
-    let cluster = Cluster::launch(Spec {
+    let cluster = Cluster::launch(ClusterSpec {
         count: 3,
         product,
         network: None,
@@ -141,7 +141,7 @@ fn start_broker(suite: &Suite, kafka: Option<&Kafka>, klamm: &Path, dir: &Path) 
     match kafka {
         Some(kafka) => {
             let format = ["format", "-t", "MkU3OEVBNTcwNTJENDM2Qg", "-c", &file.to_string_lossy()];
-            kafka.tool("kafka.tools.StorageTool", &format)?;
+            kafka.run_tool("kafka.tools.StorageTool", &format)?;
             command.args(["-Xmx2g", "-cp"]).arg(kafka.classpath()).arg("kafka.Kafka")
         }
         None => command.args(["broker", "--config"]),
@@ -151,7 +151,8 @@ fn start_broker(suite: &Suite, kafka: Option<&Kafka>, klamm: &Path, dir: &Path) 
         ..Default::default()
     };
     launch::start("broker", command.arg(file), || {
-        let response = ask::ask(([127, 0, 0, 1], 9092).into(), &find, Duration::from_secs(5));
+        let response =
+            requests::send_request(([127, 0, 0, 1], 9092).into(), &find, Duration::from_secs(5));
         response.is_ok_and(|response| response.coordinators.iter().all(|it| it.error_code == 0))
     })
 }
@@ -172,14 +173,15 @@ fn run_all(
             let path = logs.join(format!("{}-{test}.log", suite.name()));
             let log = File::create(&path)?;
             let status = suite.command(&test, dir).stdout(log.try_clone()?).stderr(log).status()?;
-            let mut found = suite.outcomes(&test, &String::from_utf8_lossy(&fs::read(&path)?));
-            if found.is_empty()
-                || (!status.success() && found.iter().all(|(_, it)| *it != Outcome::Failed))
+            let mut test_outcomes =
+                suite.outcomes(&test, &String::from_utf8_lossy(&fs::read(&path)?));
+            if test_outcomes.is_empty()
+                || (!status.success() && test_outcomes.iter().all(|(_, it)| *it != Outcome::Failed))
             {
-                found.retain(|(name, _)| *name != test);
-                found.push((test, Outcome::Failed));
+                test_outcomes.retain(|(name, _)| *name != test);
+                test_outcomes.push((test, Outcome::Failed));
             }
-            outcomes.extend(found);
+            outcomes.extend(test_outcomes);
         }
         Ok(outcomes)
     };
@@ -195,9 +197,9 @@ fn run_all(
 
 /// Prints failures and totals; returns the number of failures that are not listed as expected.
 fn report(suite: &str, outcomes: &[(String, Outcome)]) -> usize {
-    let with = |wanted: Outcome| outcomes.iter().filter(move |(_, it)| *it == wanted);
+    let with_outcome = |outcome: Outcome| outcomes.iter().filter(move |(_, it)| *it == outcome);
     let mut unexpected = 0;
-    for (test, _) in with(Outcome::Failed) {
+    for (test, _) in with_outcome(Outcome::Failed) {
         let matches = |name: &str| {
             name == test || name.strip_suffix('*').is_some_and(|it| test.starts_with(it))
         };
@@ -207,7 +209,7 @@ fn report(suite: &str, outcomes: &[(String, Outcome)]) -> usize {
         println!("failed: {test}: {}", reason.unwrap_or("UNEXPECTED"));
     }
     let [passed, failed, skipped] =
-        [Outcome::Passed, Outcome::Failed, Outcome::Skipped].map(|it| with(it).count());
+        [Outcome::Passed, Outcome::Failed, Outcome::Skipped].map(|it| with_outcome(it).count());
     println!("{suite}: {passed} passed, {failed} failed, {skipped} skipped");
     unexpected
 }

@@ -30,7 +30,7 @@ pub(crate) enum Suite {
 impl Suite {
     pub(crate) fn build_all() -> Result<[Self; 3]> {
         let clients = Path::new(env!("CARGO_MANIFEST_DIR")).join("clients");
-        let go = cache::built("kafka-go-suite", &clients.join("kafka-go"), |dir| {
+        let go = cache::build_cached("kafka-go-suite", &clients.join("kafka-go"), |dir| {
             let go = |arguments: &[&str]| {
                 cache::run(Command::new("go").args(arguments).current_dir(dir))
             };
@@ -38,7 +38,7 @@ impl Suite {
             let source = go(&["list", "-m", "-f", "{{.Dir}}", KAFKA_GO])?;
             Ok(std::os::unix::fs::symlink(source.trim(), dir.join("source"))?)
         })?;
-        let c = cache::built("librdkafka", &clients.join("librdkafka"), |dir| {
+        let c = cache::build_cached("librdkafka", &clients.join("librdkafka"), |dir| {
             cache::run(Command::new("./build.sh").current_dir(dir)).map(drop)
         })?;
         let librdkafka = |protocol| Self::Librdkafka(c.join("librdkafka/tests"), protocol);
@@ -67,19 +67,20 @@ impl Suite {
     }
 
     /// kafka-go's tests share topic and group names, so they run one at a time.
-    pub(crate) fn jobs(&self, wanted: usize) -> usize {
-        if matches!(self, Self::KafkaGo(_)) { 1 } else { wanted }
+    pub(crate) fn jobs(&self, requested: usize) -> usize {
+        if matches!(self, Self::KafkaGo(_)) { 1 } else { requested }
     }
 
     pub(crate) fn tests(&self) -> Result<Vec<String>> {
         Ok(match self {
-            Self::KafkaGo(built) => {
-                let listed =
-                    cache::run(Command::new(built.join("suite")).args(["-test.list", "^Test"]))?;
+            Self::KafkaGo(build_dir) => {
+                let listed = cache::run(
+                    Command::new(build_dir.join("suite")).args(["-test.list", "^Test"]),
+                )?;
                 listed.lines().map(str::to_owned).collect()
             }
-            Self::Librdkafka(built, _) => {
-                let source = fs::read_to_string(built.join("test.c"))?;
+            Self::Librdkafka(build_dir, _) => {
+                let source = fs::read_to_string(build_dir.join("test.c"))?;
                 let numbers =
                     source.lines().filter_map(|line| line.strip_prefix("_TEST_DECL(")?.get(..4));
                 // Tests from 1000 on are manual.
@@ -121,8 +122,8 @@ impl Suite {
         let mut command = Command::new("timeout");
         command.args(["--signal=KILL", "1500"]);
         match self {
-            Self::KafkaGo(built) => command
-                .arg(built.join("suite"))
+            Self::KafkaGo(build_dir) => command
+                .arg(build_dir.join("suite"))
                 .args([
                     "-test.v",
                     "-test.timeout=180s",
@@ -130,13 +131,13 @@ impl Suite {
                     "-test.run",
                     &format!("^{test}$"),
                 ])
-                .current_dir(built.join("source"))
+                .current_dir(build_dir.join("source"))
                 .env("KAFKA_VERSION", if is_transactional { "2.8.0" } else { KAFKA_VERSION })
                 .env("KAFKA_SKIP_NETTEST", "1"),
             // -L skips the tests that use no broker.
-            Self::Librdkafka(built, protocol) => command
+            Self::Librdkafka(build_dir, protocol) => command
                 .args(["./test-runner", "-p1", "-L"])
-                .current_dir(built)
+                .current_dir(build_dir)
                 .env("LD_LIBRARY_PATH", "../src:../src-cpp")
                 .env(
                     "RDKAFKA_TEST_CONF",

@@ -7,10 +7,12 @@ use std::ops::Range;
 use anyhow::{Context, Result, ensure};
 use e2e::cache;
 use e2e::kafka::Kafka;
-use e2e::process::until_each;
+use e2e::process::wait_until_every;
 use e2e::s3::{OWNER, S3Server};
 
-use crate::harness::{LIMIT, POLL, ROUNDS, Worker, compare, consume, java, produce, start_cluster};
+use crate::harness::{
+    POLL_INTERVAL, ROUNDS, TIMEOUT, Worker, compare, consume, java, produce, start_cluster,
+};
 
 const PER_ROUND: u64 = 200;
 const CUSTOMERS: u64 = 20;
@@ -89,7 +91,7 @@ fn streams_tool(bootstrap: &str, mut workers: [Worker; 2]) -> Result<()> {
     expect("--describe --group order-totals --members", "STANDBY")?;
     expect("--describe --group order-totals --offsets", "order-totals orders 0 0")?;
     drop(workers);
-    until_each(5 * POLL, "the group is empty", LIMIT, || {
+    wait_until_every(5 * POLL_INTERVAL, "the group is empty", TIMEOUT, || {
         Ok(expect("--list --state", "order-totals Empty").ok())
     })?;
     expect(
@@ -115,7 +117,8 @@ pub(crate) fn spark() -> Result<()> {
     let (mut stream, mut query) = (java("examples/spark")?, java("examples/spark")?);
     let (store, state) = (S3Server::start(&["tier"], false)?, tempfile::tempdir()?);
     let endpoint = format!("klamm.tier.endpoint={}", store.endpoint());
-    let keys = format!("klamm.tier.credentials.dir={}", store.keys("keys", OWNER)?.display());
+    let keys =
+        format!("klamm.tier.credentials.dir={}", store.write_credentials("keys", OWNER)?.display());
     let mut cluster =
         start_cluster(&["large-orders"], &["klamm.tier.bucket=s3://tier", &endpoint, &keys])?;
     let tiering = [
@@ -140,7 +143,7 @@ pub(crate) fn spark() -> Result<()> {
     worker.expect(&ALL.filter(|id| cents(*id) >= 500).map(order).collect::<Vec<_>>(), output)?;
     drop(worker);
 
-    until_each(POLL, "the first segment is only in the bucket", LIMIT, || {
+    wait_until_every(POLL_INTERVAL, "the first segment is only in the bucket", TIMEOUT, || {
         let is_local = |id| cluster.disk(id).join("orders-0/00000000000000000000.log").exists();
         Ok((!cluster.ids().into_iter().any(is_local)).then_some(()))
     })?;

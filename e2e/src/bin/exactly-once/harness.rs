@@ -10,10 +10,10 @@ use anyhow::{Context, Result, ensure};
 use e2e::cache;
 use e2e::cluster::Cluster;
 use e2e::library::COPY_JARS;
-use e2e::process::{Process, until_each};
+use e2e::process::{Process, wait_until_every};
 
-pub(crate) const LIMIT: Duration = Duration::from_secs(180);
-pub(crate) const POLL: Duration = Duration::from_secs(2);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(180);
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// [`Worker::run_with_kills`] feeds the input in this many rounds.
 pub(crate) const ROUNDS: u64 = 31;
 
@@ -39,7 +39,7 @@ pub(crate) fn source(path: &str) -> PathBuf {
 
 /// Builds the Maven project in `directory`, and returns a `java` command with its class path.
 pub(crate) fn java(directory: &str) -> Result<Command> {
-    let built = cache::built(&directory.replace('/', "-"), &source(directory), |dir| {
+    let build_dir = cache::build_cached(&directory.replace('/', "-"), &source(directory), |dir| {
         cache::run(
             Command::new("mvn")
                 .args(["-q", "-B", COPY_JARS, "-DoutputDirectory=lib"])
@@ -57,7 +57,7 @@ pub(crate) fn java(directory: &str) -> Result<Command> {
     })?;
     let mut java = Command::new("java");
     java.args(["-Xmx1g", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp", ".:lib/*"]);
-    java.arg("-Dorg.slf4j.simpleLogger.defaultLogLevel=warn").current_dir(built);
+    java.arg("-Dorg.slf4j.simpleLogger.defaultLogLevel=warn").current_dir(build_dir);
     Ok(java)
 }
 
@@ -84,16 +84,16 @@ pub(crate) fn consume(bootstrap: &str, topic: &str) -> Result<Vec<String>> {
 }
 
 /// Compares lines in any order.
-pub(crate) fn compare(mut found: Vec<String>, expected: &[String]) -> Result<()> {
+pub(crate) fn compare(mut actual: Vec<String>, expected: &[String]) -> Result<()> {
     let mut expected = expected.to_vec();
     expected.sort();
-    found.sort();
+    actual.sort();
     ensure!(
-        found == expected,
+        actual == expected,
         "found {} lines, expected {}; first difference: {:?}",
-        found.len(),
+        actual.len(),
         expected.len(),
-        found.iter().zip(&expected).find(|(a, b)| a != b)
+        actual.iter().zip(&expected).find(|(a, b)| a != b)
     );
     Ok(())
 }
@@ -110,7 +110,12 @@ impl Worker {
     }
 
     pub(crate) fn check(&mut self) -> Result<()> {
-        ensure!(self.process.is_running()?, "{:?} exited\n{}", self.command, self.process.notes());
+        ensure!(
+            self.process.is_running()?,
+            "{:?} exited\n{}",
+            self.command,
+            self.process.recent_output()
+        );
         Ok(())
     }
 
@@ -122,13 +127,17 @@ impl Worker {
     }
 
     /// Waits until `attempt` succeeds. A timeout reports its last error.
-    pub(crate) fn wait_for(&mut self, what: &str, attempt: impl Fn() -> Result<()>) -> Result<()> {
-        let mut last = String::new();
-        let waited = until_each(POLL, what, LIMIT, || {
+    pub(crate) fn wait_for(
+        &mut self,
+        description: &str,
+        attempt: impl Fn() -> Result<()>,
+    ) -> Result<()> {
+        let mut last_error = String::new();
+        let result = wait_until_every(POLL_INTERVAL, description, TIMEOUT, || {
             ensure!(self.process.is_running()?, "the worker exited");
-            Ok(attempt().map_err(|error| last = format!("{error:#}")).ok())
+            Ok(attempt().map_err(|error| last_error = format!("{error:#}")).ok())
         });
-        waited.with_context(|| format!("{}{last}", self.process.notes()))
+        result.with_context(|| format!("{}{last_error}", self.process.recent_output()))
     }
 
     /// Waits for exactly this output, and checks that nothing follows.
@@ -138,7 +147,7 @@ impl Worker {
         output: impl Fn() -> Result<Vec<String>>,
     ) -> Result<()> {
         self.wait_for("the output is complete", || compare(output()?, expected))?;
-        sleep(3 * POLL);
+        sleep(3 * POLL_INTERVAL);
         compare(output()?, expected)
     }
 
@@ -149,18 +158,18 @@ impl Worker {
         feed: impl Fn(u64) -> Result<()>,
         output: impl Fn() -> Result<Vec<String>>,
     ) -> Result<()> {
-        let mut seen = 0;
+        let mut output_count = 0;
         feed(0)?;
         for (first, broker) in (1..ROUNDS).step_by(10).zip(cluster.ids()) {
             self.wait_for("the worker makes progress", || {
-                (output()?.len() > seen).then_some(()).context("no new output")
+                (output()?.len() > output_count).then_some(()).context("no new output")
             })?;
-            cluster.settle("__consumer_offsets")?;
+            cluster.wait_until_in_sync("__consumer_offsets")?;
             for step in 0..10 {
                 if step == 9 {
                     cluster.start_broker(broker)?;
                     cluster.wait_until_ready(broker)?;
-                    seen = output()?.len();
+                    output_count = output()?.len();
                 }
                 feed(first + step)?;
                 match (step, broker) {

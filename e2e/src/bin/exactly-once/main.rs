@@ -43,7 +43,7 @@ enum Scenario {
 
 fn main() -> Result<()> {
     let args = Args::parse();
-    let missing = e2e::cache::missing(&["java", "javac", "mvn", "kcat", "python3", "curl"]);
+    let missing = e2e::cache::missing_tools(&["java", "javac", "mvn", "kcat", "python3", "curl"]);
     ensure!(missing.is_empty(), "not installed: {missing:?}");
     let scenarios =
         if args.scenarios.is_empty() { Scenario::value_variants() } else { &args.scenarios };

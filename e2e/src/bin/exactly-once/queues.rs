@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use e2e::cluster::Cluster;
-use e2e::process::{Process, until_each};
+use e2e::process::{Process, wait_until_every};
 
-use crate::harness::{LIMIT, ROUNDS, Worker, consume, java, produce, start_cluster};
+use crate::harness::{ROUNDS, TIMEOUT, Worker, consume, java, produce, start_cluster};
 
 const JOBS: usize = 1_000_000;
 const PROCESSES: usize = 4;
@@ -83,7 +83,8 @@ struct Ledger {
 
 impl Ledger {
     fn collect(&mut self, process: &Process<Report>) -> Result<()> {
-        for Report { is_confirmation, nanos, jobs } in process.take().into_iter().map(|it| it.event)
+        for Report { is_confirmation, nanos, jobs } in
+            process.take_events().into_iter().map(|it| it.event)
         {
             for id in jobs {
                 let job = self.jobs.get_mut(id).context("unknown job")?;
@@ -104,12 +105,12 @@ impl Ledger {
     fn wait(
         &mut self,
         processes: &mut [Process<Report>],
-        what: &str,
+        description: &str,
         is_done: impl Fn(&Self) -> Result<bool>,
     ) -> Result<()> {
-        until_each(Duration::from_millis(250), what, LIMIT, || {
+        wait_until_every(Duration::from_millis(250), description, TIMEOUT, || {
             for process in &mut *processes {
-                ensure!(process.is_running()?, "a worker exited\n{}", process.notes());
+                ensure!(process.is_running()?, "a worker exited\n{}", process.recent_output());
                 self.collect(process)?;
             }
             Ok(is_done(self)?.then_some(()))
@@ -118,7 +119,7 @@ impl Ledger {
 
     fn kill(&mut self, process: &mut Process<Report>) -> Result<()> {
         process.kill()?;
-        process.wait(LIMIT)?;
+        process.wait(TIMEOUT)?;
         self.collect(process)
     }
 
@@ -167,7 +168,7 @@ pub(crate) fn jobs() -> Result<()> {
             ledger.kill(&mut processes[turn % PROCESSES])?;
             processes[turn % PROCESSES] = start()?;
         } else {
-            cluster.settle("__consumer_offsets")?;
+            cluster.wait_until_in_sync("__consumer_offsets")?;
             // Once, all brokers are killed.
             down = if turn == 4 { cluster.ids() } else { vec![i32::try_from(turn % 3)? + 1] };
             down.iter().try_for_each(|broker| cluster.kill(*broker).map(drop))?;

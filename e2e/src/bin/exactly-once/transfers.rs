@@ -13,7 +13,7 @@ use e2e::process::Process;
 use world::World;
 use world::real::RealOptions;
 
-use crate::harness::{LIMIT, Worker, consume, java, source, start_cluster};
+use crate::harness::{TIMEOUT, Worker, consume, java, source, start_cluster};
 
 const LEDGERS: [&str; 2] = ["java", "librdkafka"];
 const PACE: Duration = Duration::from_millis(20);
@@ -64,12 +64,12 @@ pub(crate) fn run(duration: Duration) -> Result<()> {
     }
     down.into_iter().try_for_each(|broker| cluster.start_broker(broker))?;
     input.close_input();
-    ensure!(input.wait(LIMIT)?.success(), "{}", input.notes());
+    ensure!(input.wait(TIMEOUT)?.success(), "{}", input.recent_output());
     for (worker, ledger) in workers.iter_mut().zip(LEDGERS) {
         worker.expect(&expected, || consume(&bootstrap, ledger))?;
     }
     workers.iter_mut().try_for_each(Worker::check)?;
-    let listed = cluster.does(&format!("txn list --producer-id {first_id}"))?;
+    let listed = cluster.run_klamm(&format!("txn list --producer-id {first_id}"))?;
     ensure!(!listed.contains("java-0"), "java-0 never exhausted its epochs; run for longer");
     let transfers = expected.len() / 2;
     println!("{transfers} transfers, {broker_kills} broker kills, {client_kills} client kills");

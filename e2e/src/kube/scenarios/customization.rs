@@ -7,19 +7,19 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 
-use super::pages::Person;
-use super::rolls::until_rolled;
-use super::{cluster, cluster_with, klamm, topic, until_whole};
+use super::rolls::wait_until_rolled;
+use super::runbooks::KubectlSession;
+use super::{cluster, cluster_with, klamm, topic, wait_until_healthy};
 use crate::cache;
-use crate::kube::stage::until;
-use crate::kube::{Scenario, Stage};
+use crate::kube::context::wait_until;
+use crate::kube::{Scenario, TestContext};
 use crate::process::Process;
 
 pub(super) const ALL: &[Scenario] = &[
     Scenario {
         number: 85,
         name: "a client reaches three brokers through one port of HAProxy, by Ingress and by TLSRoute",
-        limit: Duration::from_secs(400),
+        time_limit: Duration::from_secs(400),
         is_smoke: false,
         needs_testbed: true,
         run: passthrough,
@@ -27,7 +27,7 @@ pub(super) const ALL: &[Scenario] = &[
     Scenario {
         number: 86,
         name: "pods and claims follow the template and their pool, and ephemeral brokers restart safely",
-        limit: Duration::from_secs(500),
+        time_limit: Duration::from_secs(500),
         is_smoke: false,
         needs_testbed: true,
         run: pods_and_storage,
@@ -38,38 +38,38 @@ const CLUSTER: &str = "cluster.klamm.io";
 const TIMEOUT: Duration = Duration::from_secs(150);
 const GATEWAY_API: &str = "sigs.k8s.io/gateway-api@v1.5.1";
 
-fn passthrough(stage: &mut Stage<'_>) -> Result<()> {
+fn passthrough(ctx: &mut TestContext<'_>) -> Result<()> {
     let module = cache::run(Command::new("go").args(["mod", "download", "-json", GATEWAY_API]))?;
     let module: Value = serde_json::from_str(&module)?;
     let dir = module["Dir"].as_str().context("the module's directory")?;
     let crd = format!("{dir}/config/crd/standard/gateway.networking.k8s.io_tlsroutes.yaml");
-    stage.site().kubectl(&["delete", "--ignore-not-found", "-f", &crd])?;
+    ctx.env().kubectl(&["delete", "--ignore-not-found", "-f", &crd])?;
     let listeners = "listeners: [{name: client, port: 9092}, {name: far, port: 9094, type: Ingress, tls: true, \
                      advertisedPort: 8443, advertisedHost: 'b{id}.klamm.test', bootstrapHost: all.klamm.test}]";
-    stage.apply(&(cluster_with(3, listeners) + &topic("orders", "partitions: 3, replicas: 1")))?;
-    stage.until_ready(CLUSTER, "demo", "True Available", TIMEOUT)?;
-    stage.until_ready("topic.klamm.io", "orders", "True", TIMEOUT)?;
+    ctx.apply(&(cluster_with(3, listeners) + &topic("orders", "partitions: 3, replicas: 1")))?;
+    ctx.wait_for_ready(CLUSTER, "demo", "True Available", TIMEOUT)?;
+    ctx.wait_for_ready("topic.klamm.io", "orders", "True", TIMEOUT)?;
     through_proxy(
-        stage,
+        ctx,
         "ingresses",
         "/spec/rules/0/host",
         "/spec/rules/0/http/paths/0/backend/service/name",
     )?;
 
-    stage.apply(&cluster_with(
+    ctx.apply(&cluster_with(
         3,
         &listeners.replace("Ingress", "TLSRoute, parentRefs: [{name: public}]"),
     ))?;
-    stage.until_condition(CLUSTER, "demo", "Stalled", "install the Gateway API")?;
-    stage.site().kubectl(&["apply", "--server-side", "-f", &crd])?;
-    stage.until_ready(CLUSTER, "demo", "True Available", TIMEOUT)?;
-    ensure!(stage.kubectl(&["get", "ingresses"])?.is_empty(), "the Ingresses were not removed");
-    through_proxy(stage, "tlsroutes", "/spec/hostnames/0", "/spec/rules/0/backendRefs/0/name")
+    ctx.wait_for_condition(CLUSTER, "demo", "Stalled", "install the Gateway API")?;
+    ctx.env().kubectl(&["apply", "--server-side", "-f", &crd])?;
+    ctx.wait_for_ready(CLUSTER, "demo", "True Available", TIMEOUT)?;
+    ensure!(ctx.kubectl(&["get", "ingresses"])?.is_empty(), "the Ingresses were not removed");
+    through_proxy(ctx, "tlsroutes", "/spec/hostnames/0", "/spec/rules/0/backendRefs/0/name")
 }
 
 /// Does a controller's job: configures HAProxy from the routes. Then writes and reads through it.
-fn through_proxy(stage: &Stage<'_>, kind: &str, host: &str, service: &str) -> Result<()> {
-    let routes = stage.site().json(&["-n", stage.namespace(), "get", kind])?;
+fn through_proxy(ctx: &TestContext<'_>, kind: &str, host: &str, service: &str) -> Result<()> {
+    let routes = ctx.env().json(&["-n", ctx.namespace(), "get", kind])?;
     let mut config =
         "defaults\n mode tcp\n timeout connect 5s\n timeout client 1m\n timeout server 1m\n\
                       frontend kafka\n bind 127.0.0.1:8443\n log stdout format raw daemon\n \
@@ -86,22 +86,22 @@ fn through_proxy(stage: &Stage<'_>, kind: &str, host: &str, service: &str) -> Re
             "backend {}\n server one {}.{}.svc:9094",
             field(host)?,
             field(service)?,
-            stage.namespace()
+            ctx.namespace()
         )?;
         write!(hosts, " {}", field(host)?)?;
     }
     let dir = tempfile::tempdir()?;
-    let ca = stage.get("configmap", "demo-connection")?["data"]["ca.crt"].take();
+    let ca = ctx.get("configmap", "demo-connection")?["data"]["ca.crt"].take();
     std::fs::write(dir.path().join("ca.crt"), ca.as_str().context("the public CA")?)?;
     std::fs::write(dir.path().join("hosts"), hosts + "\n")?;
     std::fs::write(dir.path().join("proxy.cfg"), config)?;
-    let mut proxy = stage.site().command("haproxy");
+    let mut proxy = ctx.env().command("haproxy");
     let proxy = Process::<()>::start(
         "haproxy",
         proxy.args(["-db", "-n", "100", "-f"]).arg(dir.path().join("proxy.cfg")),
         |_| None,
     )?;
-    let bootstrap = stage.get(CLUSTER, "demo")?["status"]["listeners"][1]["bootstrap"].take();
+    let bootstrap = ctx.get(CLUSTER, "demo")?["status"]["listeners"][1]["bootstrap"].take();
     // Each command on the testbed has its own mount namespace.
     let script = format!(
         "cd {}; mount --bind hosts /etc/hosts
@@ -111,38 +111,39 @@ fn through_proxy(stage: &Stage<'_>, kind: &str, host: &str, service: &str) -> Re
          $client -b {bootstrap} -C -e",
         dir.path().display()
     );
-    let read = Person::new(stage)?.does(&script).with_context(|| proxy.notes())?;
-    ensure!(read.matches(kind).count() == 3, "{read}");
-    let reached_all = || (0..3).all(|id| proxy.notes().contains(&format!("routed-to-b{id}.")));
-    until("the proxy has reached each broker", TIMEOUT, || Ok(reached_all().then_some(())))
-        .with_context(|| proxy.notes())
+    let output = KubectlSession::new(ctx)?.run(&script).with_context(|| proxy.recent_output())?;
+    ensure!(output.matches(kind).count() == 3, "{output}");
+    let reached_all =
+        || (0..3).all(|id| proxy.recent_output().contains(&format!("routed-to-b{id}.")));
+    wait_until("the proxy has reached each broker", TIMEOUT, || Ok(reached_all().then_some(())))
+        .with_context(|| proxy.recent_output())
 }
 
-fn pods_and_storage(stage: &mut Stage<'_>) -> Result<()> {
-    pools(stage).context("pools")?;
+fn pods_and_storage(ctx: &mut TestContext<'_>) -> Result<()> {
+    pools(ctx).context("pools")?;
     let ephemeral = |name, replicas| cluster(name, replicas).replace("1Gi", "1Gi, ephemeral: true");
-    stage.apply(&format!(
+    ctx.apply(&format!(
         "{}---\n{}{}",
         ephemeral("single", 1),
         ephemeral("demo", 3),
         topic("orders", "replicas: 3")
     ))?;
-    until_whole(stage, 3)?;
-    stage.until_ready(CLUSTER, "single", "True", TIMEOUT)?;
-    stage.until_ready("topic.klamm.io", "orders", "True", TIMEOUT)?;
-    Person::new(stage)?.does("echo kept | kubectl klamm --cluster demo produce orders")?;
-    let pods = stage.pod_uids("demo")?;
+    wait_until_healthy(ctx, 3)?;
+    ctx.wait_for_ready(CLUSTER, "single", "True", TIMEOUT)?;
+    ctx.wait_for_ready("topic.klamm.io", "orders", "True", TIMEOUT)?;
+    KubectlSession::new(ctx)?.run("echo kept | kubectl klamm --cluster demo produce orders")?;
+    let pods = ctx.pod_uids("demo")?;
     for name in ["single", "demo"] {
-        stage.patch(CLUSTER, name, &json!({ "template": { "logLevel": "info" } }))?;
+        ctx.patch(CLUSTER, name, &json!({ "template": { "logLevel": "info" } }))?;
     }
-    until_rolled(stage, &pods)?;
-    stage.until_ready(CLUSTER, "single", "True Available", TIMEOUT)?;
-    ensure!(klamm(stage, &["consume", "orders", "--exit-at-end"])? == "kept\n");
-    ensure!(stage.get("pvc", "data-demo-0").is_err(), "an ephemeral broker has a claim");
+    wait_until_rolled(ctx, &pods)?;
+    ctx.wait_for_ready(CLUSTER, "single", "True Available", TIMEOUT)?;
+    ensure!(klamm(ctx, &["consume", "orders", "--exit-at-end"])? == "kept\n");
+    ensure!(ctx.get("pvc", "data-demo-0").is_err(), "an ephemeral broker has a claim");
     Ok(())
 }
 
-fn pools(stage: &Stage<'_>) -> Result<()> {
+fn pools(ctx: &TestContext<'_>) -> Result<()> {
     let mounts = json!([{ "name": "shared", "mountPath": "/shared" }]);
     let container = |name: &str, script: &str| {
         json!({
@@ -173,27 +174,30 @@ fn pools(stage: &Stage<'_>) -> Result<()> {
             ],
         },
     });
-    stage.kubectl(&["create", "serviceaccount", "brokers"])?;
-    stage.apply(&cluster.to_string())?;
-    stage.until_ready(CLUSTER, "pools", "True Available", TIMEOUT)?;
-    let node = stage.site().address()?;
-    let read = Person::new(stage)?.does(&format!(
+    ctx.kubectl(&["create", "serviceaccount", "brokers"])?;
+    ctx.apply(&cluster.to_string())?;
+    ctx.wait_for_ready(CLUSTER, "pools", "True Available", TIMEOUT)?;
+    let node = ctx.env().node_address()?;
+    let output = KubectlSession::new(ctx)?.run(&format!(
         "kubectl exec pools-data-0 -c agent -- id >&2
          kubectl exec pools-data-0 -- klamm produce users --file /shared/user >&2
          kcat -b {node}:30050 -C -e -t users"
     ))?;
-    ensure!(read == "1234\n", "{read}");
+    ensure!(output == "1234\n", "{output}");
     cluster["spec"]["storage"]["annotations"] = json!({ "backup": "daily" });
-    stage.apply(&cluster.to_string())?;
-    stage.until_ready(CLUSTER, "pools", "True Available", TIMEOUT)?;
+    ctx.apply(&cluster.to_string())?;
+    ctx.wait_for_ready(CLUSTER, "pools", "True Available", TIMEOUT)?;
     let fields = "{.spec.resources.requests.storage} {.spec.storageClassName} {..team} {..backup};";
-    let claims = stage.kubectl(&[
+    let claims = ctx.kubectl(&[
         "get",
         "pvc",
         "-o",
         &format!("jsonpath={{range .items[*]}}{fields}{{end}}"),
     ])?;
     ensure!(claims == "1Gi hostpath shop daily;512Mi local-path shop daily;", "{claims}");
-    ensure!(stage.refused(&cluster.to_string().replace("512Mi", "1Mi"))?.contains("cannot shrink"));
-    stage.kubectl(&["delete", CLUSTER, "pools"]).map(drop)
+    ensure!(
+        ctx.apply_expecting_error(&cluster.to_string().replace("512Mi", "1Mi"))?
+            .contains("cannot shrink")
+    );
+    ctx.kubectl(&["delete", CLUSTER, "pools"]).map(drop)
 }

@@ -4,15 +4,15 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 
-use super::super::stage::until;
-use super::super::{Scenario, Stage};
+use super::super::context::wait_until;
+use super::super::{Scenario, TestContext};
 use super::{cluster, klamm, topic};
 
 pub(super) const ALL: &[Scenario] = &[
     Scenario {
         number: 51,
         name: "a cluster forms once: with one volume lost it heals, with two or three it says so, applied again it is the same",
-        limit: Duration::from_secs(400),
+        time_limit: Duration::from_secs(400),
         is_smoke: false,
         needs_testbed: false,
         run: forms_once,
@@ -20,124 +20,127 @@ pub(super) const ALL: &[Scenario] = &[
     Scenario {
         number: 87,
         name: "the kubectl plugin recovers a quorum from its one surviving voter",
-        limit: Duration::from_secs(500),
+        time_limit: Duration::from_secs(500),
         is_smoke: false,
         needs_testbed: true,
-        run: recovers,
+        run: recover_quorum,
     },
 ];
 
 const KIND: &str = "cluster.klamm.io";
-const READY: Duration = Duration::from_secs(60);
+const READY_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long brokers may take to end, whose Cluster is deleted: their names go first, so that they cannot ask one another
 /// whether they may, and wait for as long as they would for one that is down.
-const ENDS: Duration = Duration::from_secs(70);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(70);
 /// How long a new volume may take to be made, and its broker to be in sync.
-const HEALS: Duration = Duration::from_secs(120);
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(120);
 /// How long it is watched that nothing forms.
-const WATCHED: Duration = Duration::from_secs(20);
+const OBSERVATION_TIME: Duration = Duration::from_secs(20);
 const RECORD: &str = "written before\n";
 
-fn forms_once(stage: &mut Stage<'_>) -> Result<()> {
-    stage.apply(&(cluster("demo", 3) + &topic("orders", "partitions: 3, replicas: 3")))?;
-    stage.until_ready(KIND, "demo", "True", READY)?;
-    stage.until_ready("topic.klamm.io", "orders", "True", READY)?;
+fn forms_once(ctx: &mut TestContext<'_>) -> Result<()> {
+    ctx.apply(&(cluster("demo", 3) + &topic("orders", "partitions: 3, replicas: 3")))?;
+    ctx.wait_for_ready(KIND, "demo", "True", READY_TIMEOUT)?;
+    ctx.wait_for_ready("topic.klamm.io", "orders", "True", READY_TIMEOUT)?;
     let file = tempfile::NamedTempFile::new()?;
     std::fs::write(file.path(), RECORD)?;
-    klamm(stage, &["produce", "orders", "--file", &file.path().display().to_string()])?;
-    let formed = cluster_id(stage)?;
+    klamm(ctx, &["produce", "orders", "--file", &file.path().display().to_string()])?;
+    let original_id = cluster_id(ctx)?;
 
-    applied_again(stage).context("deleted and applied again")?;
-    is_the_same(stage, &formed).context("deleted and applied again")?;
+    delete_and_reapply(ctx).context("deleted and applied again")?;
+    check_same_cluster(ctx, &original_id).context("deleted and applied again")?;
 
-    let begun = Instant::now();
-    wipe(stage, &[2])?;
-    until("the broker with the new volume is in sync", HEALS, || Ok(in_sync(stage, 3).ok()))?;
-    stage.figure("one_volume_healed_s", begun.elapsed().as_secs_f64());
-    stage.until_ready(KIND, "demo", "True", READY)?;
-    is_the_same(stage, &formed).context("one volume lost")?;
+    let started_at = Instant::now();
+    wipe(ctx, &[2])?;
+    wait_until("the broker with the new volume is in sync", RECOVERY_TIMEOUT, || {
+        Ok(check_in_sync(ctx, 3).ok())
+    })?;
+    ctx.record("one_volume_healed_s", started_at.elapsed().as_secs_f64());
+    ctx.wait_for_ready(KIND, "demo", "True", READY_TIMEOUT)?;
+    check_same_cluster(ctx, &original_id).context("one volume lost")?;
 
-    for (ordinals, how_many) in [(&[1, 2][..], "two"), (&[0], "three")] {
-        wipe(stage, ordinals)?;
-        stage
-            .until_ready(KIND, "demo", "False QuorumLost", HEALS)
-            .with_context(|| format!("{how_many} volumes lost"))?;
-        stays_lost(stage, &formed).with_context(|| format!("{how_many} volumes lost"))?;
+    for (ordinals, count) in [(&[1, 2][..], "two"), (&[0], "three")] {
+        wipe(ctx, ordinals)?;
+        ctx.wait_for_ready(KIND, "demo", "False QuorumLost", RECOVERY_TIMEOUT)
+            .with_context(|| format!("{count} volumes lost"))?;
+        check_quorum_stays_lost(ctx, &original_id)
+            .with_context(|| format!("{count} volumes lost"))?;
     }
     Ok(())
 }
 
-fn recovers(stage: &mut Stage<'_>) -> Result<()> {
-    stage.apply(
+fn recover_quorum(ctx: &mut TestContext<'_>) -> Result<()> {
+    ctx.apply(
         &(super::cluster_with(3, "template: {terminationGracePeriodSeconds: 30}")
             + &topic("orders", "partitions: 3, replicas: 3")),
     )?;
-    stage.until_ready(KIND, "demo", "True", READY)?;
-    stage.until_ready("topic.klamm.io", "orders", "True", READY)?;
-    let (person, formed) = (super::pages::Person::new(stage)?, cluster_id(stage)?);
-    person.does(&format!("printf '{RECORD}' | kubectl klamm produce orders"))?;
+    ctx.wait_for_ready(KIND, "demo", "True", READY_TIMEOUT)?;
+    ctx.wait_for_ready("topic.klamm.io", "orders", "True", READY_TIMEOUT)?;
+    let (session, original_id) = (super::runbooks::KubectlSession::new(ctx)?, cluster_id(ctx)?);
+    session.run(&format!("printf '{RECORD}' | kubectl klamm produce orders"))?;
     let recover = |flags: &str| {
-        person
-            .does(&format!("kubectl klamm -n {} recover 0 --within 2m {flags}", stage.namespace()))
+        session.run(&format!("kubectl klamm -n {} recover 0 --within 2m {flags}", ctx.namespace()))
     };
     ensure!(
         recover("--accept-data-loss").is_err_and(|it| it.to_string().contains("not QuorumLost"))
     );
-    wipe(stage, &[1, 2])?;
-    stage.until_ready(KIND, "demo", "False QuorumLost", HEALS)?;
-    let shown = recover("").err().context("an inspection exits with 1")?.to_string();
-    ensure!(shown.contains("in term") && shown.contains("nothing was changed"), "{shown}");
-    stage.until_ready(KIND, "demo", "False QuorumLost", HEALS)?;
+    wipe(ctx, &[1, 2])?;
+    ctx.wait_for_ready(KIND, "demo", "False QuorumLost", RECOVERY_TIMEOUT)?;
+    let output = recover("").err().context("an inspection exits with 1")?.to_string();
+    ensure!(output.contains("in term") && output.contains("nothing was changed"), "{output}");
+    ctx.wait_for_ready(KIND, "demo", "False QuorumLost", RECOVERY_TIMEOUT)?;
     recover("--accept-data-loss --wait")?;
-    is_the_same(stage, &formed)
+    check_same_cluster(ctx, &original_id)
 }
 
-fn cluster_id(stage: &Stage<'_>) -> Result<String> {
-    let found = stage.get(KIND, "demo")?;
-    let id = found["status"]["clusterId"].as_str().context("the Cluster has an id")?;
+fn cluster_id(ctx: &TestContext<'_>) -> Result<String> {
+    let object = ctx.get(KIND, "demo")?;
+    let id = object["status"]["clusterId"].as_str().context("the Cluster has an id")?;
     Ok(id.to_owned())
 }
 
 /// Deletes the Cluster, which leaves its volumes, and applies it once more.
-fn applied_again(stage: &mut Stage<'_>) -> Result<()> {
-    let begun = Instant::now();
-    stage.kubectl(&["delete", KIND, "demo", "--timeout=60s"])?;
-    until("its pods are gone", ENDS, || Ok(stage.pod_uids("demo")?.is_empty().then_some(())))?;
-    stage.figure("deleted_s", begun.elapsed().as_secs_f64());
-    stage.apply(&cluster("demo", 3))?;
-    stage.until_ready(KIND, "demo", "True", READY).map(drop)
+fn delete_and_reapply(ctx: &mut TestContext<'_>) -> Result<()> {
+    let started_at = Instant::now();
+    ctx.kubectl(&["delete", KIND, "demo", "--timeout=60s"])?;
+    wait_until("its pods are gone", SHUTDOWN_TIMEOUT, || {
+        Ok(ctx.pod_uids("demo")?.is_empty().then_some(()))
+    })?;
+    ctx.record("deleted_s", started_at.elapsed().as_secs_f64());
+    ctx.apply(&cluster("demo", 3))?;
+    ctx.wait_for_ready(KIND, "demo", "True", READY_TIMEOUT).map(drop)
 }
 
 /// The cluster is the one that was formed, and has what was written.
-fn is_the_same(stage: &Stage<'_>, formed: &str) -> Result<()> {
-    let now = cluster_id(stage)?;
-    ensure!(now == formed, "the cluster was {formed} and is {now}");
-    let read = klamm(stage, &["consume", "orders", "--exit-at-end"])?;
+fn check_same_cluster(ctx: &TestContext<'_>, original_id: &str) -> Result<()> {
+    let current_id = cluster_id(ctx)?;
+    ensure!(current_id == original_id, "the cluster was {original_id} and is {current_id}");
+    let read = klamm(ctx, &["consume", "orders", "--exit-at-end"])?;
     ensure!(read == RECORD, "{read:?}");
     Ok(())
 }
 
 /// So many brokers hold the topic's partitions in sync.
-fn in_sync(stage: &Stage<'_>, count: usize) -> Result<()> {
-    let said = klamm(stage, &["topic", "describe", "orders", "-o", "json"])?;
-    let topic: serde_json::Value = serde_json::from_str(&said)?;
+fn check_in_sync(ctx: &TestContext<'_>, count: usize) -> Result<()> {
+    let output = klamm(ctx, &["topic", "describe", "orders", "-o", "json"])?;
+    let topic: serde_json::Value = serde_json::from_str(&output)?;
     let partitions = topic["partitions"].as_array().context("it has partitions")?;
-    let all = partitions.iter().all(|it| it["isr"].as_array().map(Vec::len) == Some(count));
-    ensure!(all && !partitions.is_empty(), "{said}");
+    let all_in_sync = partitions.iter().all(|it| it["isr"].as_array().map(Vec::len) == Some(count));
+    ensure!(all_in_sync && !partitions.is_empty(), "{output}");
     Ok(())
 }
 
 /// Deletes brokers' volumes with their pods, at once; other volumes come, and they are empty.
-fn wipe(stage: &Stage<'_>, ordinals: &[u8]) -> Result<()> {
+fn wipe(ctx: &TestContext<'_>, ordinals: &[u8]) -> Result<()> {
     let uid = |ordinal: &u8| {
-        let claim = stage.get("pvc", &format!("data-demo-{ordinal}"))?;
+        let claim = ctx.get("pvc", &format!("data-demo-{ordinal}"))?;
         Ok::<_, anyhow::Error>(claim["metadata"]["uid"].clone())
     };
     let before = ordinals.iter().map(uid).collect::<Result<Vec<_>>>()?;
     let claims: Vec<String> = ordinals.iter().map(|it| format!("pvc/data-demo-{it}")).collect();
     let claims: Vec<&str> = claims.iter().map(String::as_str).collect();
-    stage.kubectl(&[&["delete", "--wait=false"], &claims[..]].concat())?;
-    until("other volumes are there", HEALS, || {
+    ctx.kubectl(&[&["delete", "--wait=false"], &claims[..]].concat())?;
+    wait_until("other volumes are there", RECOVERY_TIMEOUT, || {
         let old = ordinals.iter().zip(&before);
         let old = old.filter(|(ordinal, before)| uid(ordinal).ok().is_none_or(|it| it == **before));
         let pods: Vec<String> = old.map(|(ordinal, _)| format!("pod/demo-{ordinal}")).collect();
@@ -146,21 +149,21 @@ fn wipe(stage: &Stage<'_>, ordinals: &[u8]) -> Result<()> {
         }
         // A pod that was made before the old claim was gone waits for that one, for ever.
         let pods: Vec<&str> = pods.iter().map(String::as_str).collect();
-        let _ = stage.kubectl(&[&["delete", "--force", "--grace-period=0"], &pods[..]].concat());
+        let _ = ctx.kubectl(&[&["delete", "--force", "--grace-period=0"], &pods[..]].concat());
         std::thread::sleep(Duration::from_secs(1));
         Ok(None)
     })
 }
 
 /// It goes on to be said that the quorum is lost, and nothing is served.
-fn stays_lost(stage: &Stage<'_>, formed: &str) -> Result<()> {
-    std::thread::sleep(WATCHED);
+fn check_quorum_stays_lost(ctx: &TestContext<'_>, original_id: &str) -> Result<()> {
+    std::thread::sleep(OBSERVATION_TIME);
     let (ready, stalled) =
-        (stage.condition(KIND, "demo", "Ready")?, stage.condition(KIND, "demo", "Stalled")?);
+        (ctx.condition(KIND, "demo", "Ready")?, ctx.condition(KIND, "demo", "Stalled")?);
     ensure!(ready == "False QuorumLost" && stalled == "True QuorumLost", "{ready}, {stalled}");
-    let now = cluster_id(stage)?;
-    ensure!(now == formed, "the cluster was {formed} and is {now}");
-    let created = klamm(stage, &["topic", "create", "another", "--timeout", "5s"]);
+    let current_id = cluster_id(ctx)?;
+    ensure!(current_id == original_id, "the cluster was {original_id} and is {current_id}");
+    let created = klamm(ctx, &["topic", "create", "another", "--timeout", "5s"]);
     ensure!(created.is_err(), "a topic was created without the quorum");
     Ok(())
 }

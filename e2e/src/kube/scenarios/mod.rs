@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result};
 use serde_json::Value;
 
-use super::stage::until;
-use super::{Scenario, Stage};
+use super::context::wait_until;
+use super::{Scenario, TestContext};
 use crate::cache::run;
 use crate::monitoring::Prometheus;
 use crate::s3::S3Server;
@@ -15,28 +15,28 @@ mod admission;
 mod clusters;
 mod customization;
 mod disks;
-mod disturbances;
+mod disrupted_rolls;
+mod failures;
 mod formation;
 mod groups;
 mod install;
 mod listeners;
-mod losses;
 mod monitoring;
 mod operations;
 mod operators;
-mod pages;
 mod quick_start;
+mod resizing;
 mod rolls;
+mod runbooks;
 mod scale;
 mod security;
-mod sizes;
 mod soak;
 mod tiers;
 mod topics;
 mod upgrades;
 
 /// How long it may take until brokers have all that they hold.
-const WHOLE: Duration = Duration::from_secs(180);
+const HEALTHY_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// The scenarios that need Kubernetes to copy a node's zone to its pods.
 pub const WITH_RACKS: [u32; 2] = [44, 52];
@@ -45,9 +45,10 @@ pub const WITH_RACKS: [u32; 2] = [44, 52];
 ///
 /// # Errors
 /// When it cannot be built.
-pub fn prepare(wanted: &[&Scenario]) -> Result<()> {
-    let is_any_of =
-        |room: &[Scenario]| wanted.iter().any(|it| room.iter().any(|one| one.number == it.number));
+pub fn prepare(selected: &[&Scenario]) -> Result<()> {
+    let is_any_of = |group: &[Scenario]| {
+        selected.iter().any(|it| group.iter().any(|scenario| scenario.number == it.number))
+    };
     if is_any_of(upgrades::ALL) {
         upgrades::build_release(upgrades::LATEST_RELEASE)?;
     }
@@ -68,7 +69,7 @@ pub fn prepare(wanted: &[&Scenario]) -> Result<()> {
 
 /// All of them.
 pub fn all() -> Vec<&'static Scenario> {
-    let rooms: [&'static [Scenario]; 23] = [
+    let groups: [&'static [Scenario]; 23] = [
         install::ALL,
         clusters::ALL,
         listeners::ALL,
@@ -78,13 +79,13 @@ pub fn all() -> Vec<&'static Scenario> {
         groups::ALL,
         operators::ALL,
         rolls::ALL,
-        disturbances::ALL,
-        sizes::ALL,
-        losses::ALL,
+        disrupted_rolls::ALL,
+        resizing::ALL,
+        failures::ALL,
         disks::ALL,
         upgrades::ALL,
         soak::ALL,
-        pages::ALL,
+        runbooks::ALL,
         operations::ALL,
         monitoring::ALL,
         tiers::ALL,
@@ -93,7 +94,7 @@ pub fn all() -> Vec<&'static Scenario> {
         customization::ALL,
         quick_start::ALL,
     ];
-    let mut all: Vec<&Scenario> = rooms.into_iter().flatten().collect();
+    let mut all: Vec<&Scenario> = groups.into_iter().flatten().collect();
     all.sort_by_key(|scenario| scenario.number);
     all
 }
@@ -101,10 +102,11 @@ pub fn all() -> Vec<&'static Scenario> {
 /// All scenarios, divided into `count` parts with about the same total time limit.
 pub fn parts(count: usize) -> Vec<Vec<&'static Scenario>> {
     let mut longest_first = all();
-    longest_first.sort_by_key(|it| std::cmp::Reverse(it.limit));
+    longest_first.sort_by_key(|it| std::cmp::Reverse(it.time_limit));
     let mut parts: Vec<Vec<&Scenario>> = vec![Vec::new(); count];
     for scenario in longest_first {
-        let total = |part: &&mut Vec<&Scenario>| part.iter().map(|it| it.limit).sum::<Duration>();
+        let total =
+            |part: &&mut Vec<&Scenario>| part.iter().map(|it| it.time_limit).sum::<Duration>();
         if let Some(shortest) = parts.iter_mut().min_by_key(total) {
             shortest.push(scenario);
         }
@@ -140,49 +142,52 @@ fn resource(kind: &str, name: &str, spec: &str) -> String {
 }
 
 /// The brokers of the Cluster `demo`, as its quorum describes them.
-fn brokers(stage: &Stage<'_>) -> Result<Vec<Value>> {
-    let said = klamm_inside(stage, &["cluster", "brokers", "-o", "json"])?;
-    serde_json::from_str(&said).with_context(|| said.clone())
+fn brokers(ctx: &TestContext<'_>) -> Result<Vec<Value>> {
+    let output = klamm_internal(ctx, &["cluster", "brokers", "-o", "json"])?;
+    serde_json::from_str(&output).with_context(|| output.clone())
 }
 
 /// The pod of the Cluster `demo` whose broker is the active controller.
-fn active_controller(stage: &Stage<'_>) -> Result<String> {
-    let found = brokers(stage)?;
-    let active = found.iter().find(|it| it["controller"] == true).context("one is active")?;
+fn active_controller(ctx: &TestContext<'_>) -> Result<String> {
+    let brokers_json = brokers(ctx)?;
+    let active =
+        brokers_json.iter().find(|it| it["controller"] == true).context("one is active")?;
     Ok(format!("demo-{}", active["id"]))
 }
 
 /// Waits until the Cluster `demo` has so many brokers, and all serve and have what they hold.
-fn until_whole(stage: &Stage<'_>, count: usize) -> Result<Duration> {
-    let begun = Instant::now();
-    until("all brokers are in sync", WHOLE, || Ok(are_in_sync(stage, count).then_some(())))
-        .with_context(|| format!("{:?}", brokers(stage)))?;
-    stage.until_ready("cluster.klamm.io", "demo", "True Available", WHOLE)?;
-    Ok(begun.elapsed())
+fn wait_until_healthy(ctx: &TestContext<'_>, count: usize) -> Result<Duration> {
+    let started_at = Instant::now();
+    wait_until("all brokers are in sync", HEALTHY_TIMEOUT, || {
+        Ok(are_in_sync(ctx, count).then_some(()))
+    })
+    .with_context(|| format!("{:?}", brokers(ctx)))?;
+    ctx.wait_for_ready("cluster.klamm.io", "demo", "True Available", HEALTHY_TIMEOUT)?;
+    Ok(started_at.elapsed())
 }
 
 /// Whether the quorum says that there are so many brokers, and that each serves and has all its replicas in sync.
-fn are_in_sync(stage: &Stage<'_>, count: usize) -> bool {
-    let brokers = brokers(stage).unwrap_or_default();
-    let is_whole = |it: &Value| it["state"] == "up" && it["inSyncPercent"] == 100;
-    brokers.len() == count && brokers.iter().all(is_whole)
+fn are_in_sync(ctx: &TestContext<'_>, count: usize) -> bool {
+    let brokers = brokers(ctx).unwrap_or_default();
+    let is_healthy = |it: &Value| it["state"] == "up" && it["inSyncPercent"] == 100;
+    brokers.len() == count && brokers.iter().all(is_healthy)
 }
 
 /// What `klamm` says, asked of the Cluster `demo`.
-fn klamm(stage: &Stage<'_>, arguments: &[&str]) -> Result<String> {
-    let bootstrap = stage.bootstrap("demo")?;
-    run(stage.klamm()?.args(arguments).args(["-b", &bootstrap]))
+fn klamm(ctx: &TestContext<'_>, arguments: &[&str]) -> Result<String> {
+    let bootstrap = ctx.bootstrap("demo")?;
+    run(ctx.klamm()?.args(arguments).args(["-b", &bootstrap]))
 }
 
 /// The same of what only an internal listener answers.
-fn klamm_inside(stage: &Stage<'_>, arguments: &[&str]) -> Result<String> {
-    let internal = stage.addresses("demo", 9090)?;
+fn klamm_internal(ctx: &TestContext<'_>, arguments: &[&str]) -> Result<String> {
+    let internal = ctx.addresses("demo", 9090)?;
     let settings = tempfile::NamedTempFile::new()?;
     // A Cluster without internal TLS has no such Secret.
-    if let Ok(secret) = stage.secret("demo-broker-tls") {
+    if let Ok(secret) = ctx.secret("demo-broker-tls") {
         std::fs::write(&settings, &secret["admin.properties"])?;
     }
-    run(stage
+    run(ctx
         .klamm()?
         .args(arguments)
         .args(["-b", &internal, "--command-config"])
@@ -194,7 +199,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     #[test]
-    fn each_number_stands_for_one_scenario() {
+    fn scenario_numbers_are_unique() {
         let all = super::all();
         let numbers: BTreeSet<u32> = all.iter().map(|it| it.number).collect();
         assert_eq!(numbers.len(), all.len());

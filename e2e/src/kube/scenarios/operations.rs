@@ -5,164 +5,172 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
-use super::super::stage::until;
-use super::super::witness::{self, Witness};
-use super::super::{Scenario, Stage};
-use super::pages::Person;
+use super::super::context::wait_until;
+use super::super::workload::{self, Workload};
+use super::super::{Scenario, TestContext};
+use super::resizing::{replica_counts, voters, wait_until_stable};
 use super::rolls::{PAUSE_MAX, ready_pods};
-use super::sizes::{shares, until_at_rest, voters};
-use super::{cluster, klamm_inside, topic, until_whole};
+use super::runbooks::KubectlSession;
+use super::{cluster, klamm_internal, topic, wait_until_healthy};
 
 pub(super) const ALL: &[Scenario] = &[
     Scenario {
         number: 64,
         name: "a broker gets an empty disk, which the others fill; not if records are nowhere else",
-        limit: Duration::from_secs(300),
+        time_limit: Duration::from_secs(300),
         is_smoke: false,
         needs_testbed: true,
-        run: replaces,
+        run: replace_disk,
     },
     Scenario {
         number: 65,
         name: "the first of four brokers is taken away, then another one gives way to a new last one",
-        limit: Duration::from_secs(500),
+        time_limit: Duration::from_secs(500),
         is_smoke: false,
         needs_testbed: true,
-        run: the_first_goes,
+        run: remove_first_broker,
     },
     Scenario {
         number: 66,
         name: "a new feature level is final after a while, and a person can say that it is not",
-        limit: Duration::from_secs(240),
+        time_limit: Duration::from_secs(240),
         is_smoke: false,
         needs_testbed: true,
-        run: soaks,
+        run: finalize_after_soak,
     },
     Scenario {
         number: 67,
         name: "a broker is kept stopped, with its disk to be looked at, and nobody else goes meanwhile",
-        limit: Duration::from_secs(300),
+        time_limit: Duration::from_secs(300),
         is_smoke: false,
         needs_testbed: true,
-        run: fences,
+        run: fence_broker,
     },
 ];
 
 const KIND: &str = "cluster.klamm.io";
-const SOON: Duration = Duration::from_secs(30);
-const LATER: Duration = Duration::from_secs(120);
+const SHORT_TIMEOUT: Duration = Duration::from_secs(30);
+const LONG_TIMEOUT: Duration = Duration::from_secs(120);
 
-fn replaces(stage: &mut Stage<'_>) -> Result<()> {
-    witness::prepare(stage, 3)?;
-    let person = Person::new(stage)?;
-    let claim = || stage.get("pvc", "data-demo-1").map(|it| it["metadata"]["uid"].clone());
+fn replace_disk(ctx: &mut TestContext<'_>) -> Result<()> {
+    workload::prepare(ctx, 3)?;
+    let session = KubectlSession::new(ctx)?;
+    let claim = || ctx.get("pvc", "data-demo-1").map(|it| it["metadata"]["uid"].clone());
     let before = claim()?;
     // One broker has each of these alone.
-    stage.apply(&topic("alone", "partitions: 6, replicas: 1"))?;
-    stage.until_ready("topic.klamm.io", "alone", "True", SOON)?;
-    let refused = person.does("kubectl klamm replace 1").err().context("it was done")?;
-    ensure!(format!("{refused:#}").contains("no other complete replica"), "{refused:#}");
+    ctx.apply(&topic("alone", "partitions: 6, replicas: 1"))?;
+    ctx.wait_for_ready("topic.klamm.io", "alone", "True", SHORT_TIMEOUT)?;
+    let error = session.run("kubectl klamm replace 1").err().context("it was done")?;
+    ensure!(format!("{error:#}").contains("no other complete replica"), "{error:#}");
     ensure!(claim()? == before, "the disk is another one");
-    stage.kubectl(&["delete", "topic.klamm.io", "alone"])?;
-    let witness = Witness::begin(stage)?;
-    person.does("kubectl klamm replace 1 --wait --within 3m")?;
+    ctx.kubectl(&["delete", "topic.klamm.io", "alone"])?;
+    let workload = Workload::start(ctx)?;
+    session.run("kubectl klamm replace 1 --wait --within 3m")?;
     ensure!(claim()? != before, "the disk is the same");
-    let took = until_whole(stage, 3)?;
-    drop(person);
-    stage.figure("whole_s", took.as_secs_f64());
-    witness.end_within(stage, PAUSE_MAX)
+    let elapsed = wait_until_healthy(ctx, 3)?;
+    drop(session);
+    ctx.record("whole_s", elapsed.as_secs_f64());
+    workload.finish_within(ctx, PAUSE_MAX)
 }
 
-fn the_first_goes(stage: &mut Stage<'_>) -> Result<()> {
-    stage.lets_go_of(&["data-demo-0", "data-demo-1"]);
-    witness::prepare(stage, 4)?;
-    let witness = Witness::begin(stage)?;
-    let person = Person::new(stage)?;
-    let refused = person.does("kubectl klamm remove 2").err().context("it was done")?;
-    ensure!(format!("{refused:#}").contains("only 0 and 3 can be removed"), "{refused:#}");
-    let stays = stage.pod_uids("demo")?.split_off(1);
-    person.does("kubectl klamm remove 0")?;
-    is_left(stage, &[1, 2, 3])?;
-    ensure!(stage.pod_uids("demo")? == stays, "somebody else was restarted");
+fn remove_first_broker(ctx: &mut TestContext<'_>) -> Result<()> {
+    ctx.expect_claim_deletions(&["data-demo-0", "data-demo-1"]);
+    workload::prepare(ctx, 4)?;
+    let workload = Workload::start(ctx)?;
+    let session = KubectlSession::new(ctx)?;
+    let error = session.run("kubectl klamm remove 2").err().context("it was done")?;
+    ensure!(format!("{error:#}").contains("only 0 and 3 can be removed"), "{error:#}");
+    let remaining_pods = ctx.pod_uids("demo")?.split_off(1);
+    session.run("kubectl klamm remove 0")?;
+    wait_for_brokers(ctx, &[1, 2, 3])?;
+    ensure!(ctx.pod_uids("demo")? == remaining_pods, "somebody else was restarted");
     let shifted = "{\"spec\":{\"ordinals\":{\"start\":2}}}";
-    stage.kubectl(&["patch", KIND, "demo", "--type=merge", "-p", shifted])?;
-    is_left(stage, &[2, 3, 4])?;
-    let held = shares(stage)?;
-    ensure!(held.iter().all(|(_, replicas)| *replicas > 0), "the new one has no share: {held:?}");
-    drop(person);
-    witness.end_within(stage, PAUSE_MAX)
+    ctx.kubectl(&["patch", KIND, "demo", "--type=merge", "-p", shifted])?;
+    wait_for_brokers(ctx, &[2, 3, 4])?;
+    let counts = replica_counts(ctx)?;
+    ensure!(
+        counts.iter().all(|(_, replicas)| *replicas > 0),
+        "the new one has no share: {counts:?}"
+    );
+    drop(session);
+    workload.finish_within(ctx, PAUSE_MAX)
 }
 
 /// Waits until these brokers are there and no others, and all of them vote.
-fn is_left(stage: &Stage<'_>, ids: &[i64]) -> Result<()> {
-    until(&format!("{ids:?} are left"), LATER, || {
-        let there: Vec<i64> = shares(stage).unwrap_or_default().iter().map(|it| it.0).collect();
-        Ok((there == ids).then_some(()))
+fn wait_for_brokers(ctx: &TestContext<'_>, ids: &[i64]) -> Result<()> {
+    wait_until(&format!("{ids:?} are left"), LONG_TIMEOUT, || {
+        let current: Vec<i64> =
+            replica_counts(ctx).unwrap_or_default().iter().map(|it| it.0).collect();
+        Ok((current == ids).then_some(()))
     })?;
-    until_at_rest(stage, ids.len())?;
-    let votes = voters(stage)?;
-    ensure!(votes == ids, "{votes:?} vote");
+    wait_until_stable(ctx, ids.len())?;
+    let voter_ids = voters(ctx)?;
+    ensure!(voter_ids == ids, "{voter_ids:?} vote");
     Ok(())
 }
 
 /// The finalized level, as a new version finds it: a newer one is to be had.
-fn level(stage: &Stage<'_>) -> Result<i64> {
-    let said = klamm_inside(stage, &["cluster", "features", "-o", "json"])?;
-    let all: Value = serde_json::from_str(&said).with_context(|| said.clone())?;
-    all[0]["finalized"].as_i64().with_context(|| said.clone())
+fn finalized_level(ctx: &TestContext<'_>) -> Result<i64> {
+    let output = klamm_internal(ctx, &["cluster", "features", "-o", "json"])?;
+    let features: Value = serde_json::from_str(&output).with_context(|| output.clone())?;
+    features[0]["finalized"].as_i64().with_context(|| output.clone())
 }
 
-fn soaks(stage: &mut Stage<'_>) -> Result<()> {
-    let declared = |after: &str| {
+fn finalize_after_soak(ctx: &mut TestContext<'_>) -> Result<()> {
+    let cluster_yaml = |after: &str| {
         let upgrade = format!("spec: {{upgrade: {{finalizeAfter: {after}}}, ");
         cluster("demo", 3).replace("spec: {", &upgrade)
     };
-    witness::prepare_with(stage, &declared("Manual"))?;
-    let witness = Witness::begin(stage)?;
-    let newest = level(stage)?;
-    until("there is something to be final", SOON, || {
+    workload::prepare_with(ctx, &cluster_yaml("Manual"))?;
+    let workload = Workload::start(ctx)?;
+    let newest = finalized_level(ctx)?;
+    wait_until("there is something to be final", SHORT_TIMEOUT, || {
         // Not while replicas are moved for equal shares: that needs the level.
-        Ok(klamm_inside(stage, &["cluster", "finalize", "--level", "1", "--downgrade"]).ok())
+        Ok(klamm_internal(ctx, &["cluster", "finalize", "--level", "1", "--downgrade"]).ok())
     })?;
-    until("people are told", SOON, || {
-        let pending = stage.condition(KIND, "demo", "FinalizePending")?;
+    wait_until("people are told", SHORT_TIMEOUT, || {
+        let pending = ctx.condition(KIND, "demo", "FinalizePending")?;
         Ok((pending == "True Soaking").then_some(()))
     })?;
     std::thread::sleep(Duration::from_secs(20));
-    ensure!(level(stage)? == 1, "nobody has said that it is final");
-    stage.apply(&declared("40s"))?;
-    until("it is final", LATER, || Ok((level(stage)? == newest).then_some(())))?;
-    until("nothing is pending", SOON, || {
-        Ok(stage.condition(KIND, "demo", "FinalizePending")?.is_empty().then_some(()))
+    ensure!(finalized_level(ctx)? == 1, "nobody has said that it is final");
+    ctx.apply(&cluster_yaml("40s"))?;
+    wait_until(
+        "it is final",
+        LONG_TIMEOUT,
+        || Ok((finalized_level(ctx)? == newest).then_some(())),
+    )?;
+    wait_until("nothing is pending", SHORT_TIMEOUT, || {
+        Ok(ctx.condition(KIND, "demo", "FinalizePending")?.is_empty().then_some(()))
     })?;
-    witness.end_within(stage, PAUSE_MAX)
+    workload.finish_within(ctx, PAUSE_MAX)
 }
 
-fn fences(stage: &mut Stage<'_>) -> Result<()> {
-    witness::prepare(stage, 3)?;
-    let witness = Witness::begin(stage)?;
-    let person = Person::new(stage)?;
-    person.does("kubectl klamm fence 1 --wait --within 2m")?;
-    stage.until_ready(KIND, "demo", "True Fenced", SOON)?;
-    let pod = stage.get("pod", "demo-1")?;
+fn fence_broker(ctx: &mut TestContext<'_>) -> Result<()> {
+    workload::prepare(ctx, 3)?;
+    let workload = Workload::start(ctx)?;
+    let session = KubectlSession::new(ctx)?;
+    session.run("kubectl klamm fence 1 --wait --within 2m")?;
+    ctx.wait_for_ready(KIND, "demo", "True Fenced", SHORT_TIMEOUT)?;
+    let pod = ctx.get("pod", "demo-1")?;
     ensure!(pod["status"]["phase"] == "Running", "{}", pod["status"]);
     let doctor = "/usr/bin/klamm doctor log /data/klamm/journal-0 --problems";
-    person.does(&format!("kubectl exec demo-1 -- {doctor}"))?;
+    session.run(&format!("kubectl exec demo-1 -- {doctor}"))?;
     // The others are needed now.
-    let before = stage.pod_uids("demo")?;
-    person.does("kubectl klamm restart 2")?;
-    until("the restart is held up", SOON, || {
-        let blocked = stage.condition(KIND, "demo", "RolloutBlocked")?;
+    let before = ctx.pod_uids("demo")?;
+    session.run("kubectl klamm restart 2")?;
+    wait_until("the restart is held up", SHORT_TIMEOUT, || {
+        let blocked = ctx.condition(KIND, "demo", "RolloutBlocked")?;
         Ok(blocked.starts_with("True").then_some(()))
     })?;
     std::thread::sleep(Duration::from_secs(10));
-    ensure!(stage.pod_uids("demo")? == before, "somebody was restarted");
-    person.does("kubectl klamm unfence --wait --within 2m")?;
-    until("the restart is made up for", LATER, || {
-        let pending = stage.condition(KIND, "demo", "RestartPending")?;
-        Ok((pending.is_empty() && ready_pods(stage)?.len() == 3).then_some(()))
+    ensure!(ctx.pod_uids("demo")? == before, "somebody was restarted");
+    session.run("kubectl klamm unfence --wait --within 2m")?;
+    wait_until("the restart is made up for", LONG_TIMEOUT, || {
+        let pending = ctx.condition(KIND, "demo", "RestartPending")?;
+        Ok((pending.is_empty() && ready_pods(ctx)?.len() == 3).then_some(()))
     })?;
-    until_whole(stage, 3)?;
-    drop(person);
-    witness.end_within(stage, PAUSE_MAX)
+    wait_until_healthy(ctx, 3)?;
+    drop(session);
+    workload.finish_within(ctx, PAUSE_MAX)
 }

@@ -4,124 +4,125 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 
-use super::super::evidence::OPERATOR;
-use super::super::site::OPERATOR_RELEASE;
-use super::super::stage::{OPERATORS, until};
-use super::super::{Scenario, Stage};
+use super::super::context::{OPERATOR_SELECTOR, wait_until};
+use super::super::diagnostics::OPERATOR_NAMESPACE;
+use super::super::environment::OPERATOR_RELEASE;
+use super::super::{Scenario, TestContext};
 use super::{cluster, klamm, topic};
 use crate::cache::run;
-use crate::process::signal_to;
+use crate::process::send_signal;
 
 pub(super) const ALL: &[Scenario] = &[
     Scenario {
         number: 11,
         name: "a namespace goes with the operator there, uninstalled, and removed",
-        limit: Duration::from_secs(400),
+        time_limit: Duration::from_secs(400),
         is_smoke: false,
         needs_testbed: false,
-        run: namespaces,
+        run: namespace_deletion,
     },
     Scenario {
         number: 41,
         name: "another operator takes over from one that is killed or paused, and one that wakes writes nothing",
-        limit: Duration::from_secs(240),
+        time_limit: Duration::from_secs(240),
         is_smoke: false,
         needs_testbed: true,
-        run: takes_over,
+        run: leader_failover,
     },
     Scenario {
         number: 43,
         name: "an operator of one namespace has no right outside of it, and does its work",
-        limit: Duration::from_secs(180),
+        time_limit: Duration::from_secs(180),
         is_smoke: false,
         needs_testbed: false,
-        run: few_rights,
+        run: namespaced_rbac,
     },
     Scenario {
         number: 46,
         name: "an uninstalled operator leaves brokers at work, and a new one takes them up without a restart",
-        limit: Duration::from_secs(180),
+        time_limit: Duration::from_secs(180),
         is_smoke: false,
         needs_testbed: false,
-        run: comes_back,
+        run: reinstall,
     },
     Scenario {
         number: 47,
         name: "protected Clusters, Topics and CRDs cannot be deleted, and a protected Cluster keeps its topics",
-        limit: Duration::from_secs(120),
+        time_limit: Duration::from_secs(120),
         is_smoke: true,
         needs_testbed: false,
-        run: protected,
+        run: deletion_protection,
     },
     Scenario {
         number: 54,
         name: "an operator by kubectl, by Helm over that, and by a release of another name: no broker restarts",
-        limit: Duration::from_secs(240),
+        time_limit: Duration::from_secs(240),
         is_smoke: false,
         needs_testbed: false,
-        run: by_other_ways,
+        run: installation_methods,
     },
 ];
 
 /// A release of the operator that is not called like its chart.
 const OTHER_RELEASE: &str = "events";
-const READY: Duration = Duration::from_secs(30);
-const SOON: Duration = Duration::from_secs(10);
+const READY_TIMEOUT: Duration = Duration::from_secs(30);
+const SHORT_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long another operator may wait before it takes over.
-const TAKES_OVER: Duration = Duration::from_secs(20);
+const FAILOVER_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long a namespace may take to go.
-const GOES: &str = "--timeout=60s";
+const DELETE_TIMEOUT_FLAG: &str = "--timeout=60s";
 
 /// Three brokers and a topic, and both are ready.
-fn begin(stage: &Stage<'_>) -> Result<()> {
-    stage.apply(&(cluster("demo", 3) + &topic("orders", "partitions: 3, replicas: 3")))?;
-    stage.until_ready("cluster.klamm.io", "demo", "True", READY)?;
-    stage.until_ready("topic.klamm.io", "orders", "True", SOON)?;
+fn set_up(ctx: &TestContext<'_>) -> Result<()> {
+    ctx.apply(&(cluster("demo", 3) + &topic("orders", "partitions: 3, replicas: 3")))?;
+    ctx.wait_for_ready("cluster.klamm.io", "demo", "True", READY_TIMEOUT)?;
+    ctx.wait_for_ready("topic.klamm.io", "orders", "True", SHORT_TIMEOUT)?;
     Ok(())
 }
 
-fn namespaces(stage: &mut Stage<'_>) -> Result<()> {
-    let site = stage.site();
-    let result = namespaces_go(stage);
+fn namespace_deletion(ctx: &mut TestContext<'_>) -> Result<()> {
+    let env = ctx.env();
+    let result = check_namespace_deletion(ctx);
     // Others need an operator, whatever became of this.
-    site.install_operator(&[]).and(result)
+    env.install_operator(&[]).and(result)
 }
 
-fn namespaces_go(stage: &mut Stage<'_>) -> Result<()> {
-    let site = stage.site();
-    let mut goes = |what: &str, before: &dyn Fn(&str) -> Result<()>| -> Result<()> {
-        let beside = stage.beside(what)?;
-        begin(&beside)?;
-        before(beside.namespace())?;
-        let begun = Instant::now();
-        site.kubectl(&["delete", "namespace", beside.namespace(), GOES])?;
-        stage.figure(&format!("{what}_s"), begun.elapsed().as_secs_f64());
+fn check_namespace_deletion(ctx: &mut TestContext<'_>) -> Result<()> {
+    let env = ctx.env();
+    let mut measure_deletion = |case: &str, before: &dyn Fn(&str) -> Result<()>| -> Result<()> {
+        let sibling = ctx.sibling(case)?;
+        set_up(&sibling)?;
+        before(sibling.namespace())?;
+        let started_at = Instant::now();
+        env.kubectl(&["delete", "namespace", sibling.namespace(), DELETE_TIMEOUT_FLAG])?;
+        ctx.record(&format!("{case}_s"), started_at.elapsed().as_secs_f64());
         Ok(())
     };
-    goes("running", &|_| Ok(()))?;
-    goes("uninstalled", &|_| site.uninstall_operator())?;
-    site.install_operator(&[])?;
-    goes("removed", &|_| {
-        let gone = ["-n", OPERATOR, "delete", "deployment", OPERATOR_RELEASE, "--timeout=30s"];
-        site.kubectl(&gone)?;
+    measure_deletion("running", &|_| Ok(()))?;
+    measure_deletion("uninstalled", &|_| env.uninstall_operator())?;
+    env.install_operator(&[])?;
+    measure_deletion("removed", &|_| {
+        let uninstall =
+            ["-n", OPERATOR_NAMESPACE, "delete", "deployment", OPERATOR_RELEASE, "--timeout=30s"];
+        env.kubectl(&uninstall)?;
         // What is documented for that.
-        let let_go = ["operator", "--release", "--namespace", OPERATOR];
-        run(site.command(crate::server::klamm_binary()?).args(let_go)).map(drop)
+        let release = ["operator", "--release", "--namespace", OPERATOR_NAMESPACE];
+        run(env.command(crate::server::klamm_binary()?).args(release)).map(drop)
     })
 }
 
 /// Waits until somebody else than `before` holds the lease; says who.
-fn next_holder(stage: &Stage<'_>, before: &str) -> Result<String> {
-    until("another operator takes over", TAKES_OVER, || {
-        let now = stage.holder()?;
-        Ok((!now.is_empty() && now != before).then_some(now))
+fn next_holder(ctx: &TestContext<'_>, before: &str) -> Result<String> {
+    wait_until("another operator takes over", FAILOVER_TIMEOUT, || {
+        let current = ctx.lease_holder()?;
+        Ok((!current.is_empty() && current != before).then_some(current))
     })
 }
 
 /// What an operator says of its writes, but for those of the lease.
-fn writes(stage: &Stage<'_>, pod: &str) -> Result<String> {
-    let path = format!("/api/v1/namespaces/{OPERATOR}/pods/{pod}:9644/proxy/metrics");
-    let metrics = stage.site().kubectl(&["get", "--raw", &path])?;
+fn write_counters(ctx: &TestContext<'_>, pod: &str) -> Result<String> {
+    let path = format!("/api/v1/namespaces/{OPERATOR_NAMESPACE}/pods/{pod}:9644/proxy/metrics");
+    let metrics = ctx.env().kubectl(&["get", "--raw", &path])?;
     let is_write = |line: &&str| {
         let request = line.strip_prefix("klamm_operator_api_requests_total{verb=\"");
         let verbs = ["create", "patch", "delete"];
@@ -130,75 +131,84 @@ fn writes(stage: &Stage<'_>, pod: &str) -> Result<String> {
     Ok(metrics.lines().filter(is_write).collect::<Vec<_>>().join("\n"))
 }
 
-fn takes_over(stage: &mut Stage<'_>) -> Result<()> {
-    begin(stage)?;
+fn leader_failover(ctx: &mut TestContext<'_>) -> Result<()> {
+    set_up(ctx)?;
     // A kubelet that asks whether it lives would end the one that is paused, before it wakes.
-    let unasked = "{\"spec\":{\"template\":{\"spec\":{\"containers\":[{\"name\":\"operator\",\"livenessProbe\":null}]}}}}";
+    let no_liveness_probe = "{\"spec\":{\"template\":{\"spec\":{\"containers\":[{\"name\":\"operator\",\"livenessProbe\":null}]}}}}";
     let deployment = format!("deployment/{OPERATOR_RELEASE}");
-    stage.site().kubectl(&["-n", OPERATOR, "patch", &deployment, "-p", unasked])?;
-    let result = one_of_two_leads(stage);
+    ctx.env().kubectl(&[
+        "-n",
+        OPERATOR_NAMESPACE,
+        "patch",
+        &deployment,
+        "-p",
+        no_liveness_probe,
+    ])?;
+    let result = check_leader_failover(ctx);
     // One, as it was, whatever became of this.
-    stage.scale_operator(1)?;
-    stage.site().install_operator(&[]).and(result)
+    ctx.scale_operator(1)?;
+    ctx.env().install_operator(&[]).and(result)
 }
 
-fn one_of_two_leads(stage: &mut Stage<'_>) -> Result<()> {
-    stage.scale_operator(2)?;
-    let first = until("somebody holds the lease", TAKES_OVER, || {
-        Ok(Some(stage.holder()?).filter(|it| !it.is_empty()))
+fn check_leader_failover(ctx: &mut TestContext<'_>) -> Result<()> {
+    ctx.scale_operator(2)?;
+    let first = wait_until("somebody holds the lease", FAILOVER_TIMEOUT, || {
+        Ok(Some(ctx.lease_holder()?).filter(|it| !it.is_empty()))
     })?;
     // It gives nothing back; its pod goes too, else it would come back as the same.
-    signal(stage, &first, "KILL")?;
-    let kill = ["-n", OPERATOR, "delete", "pod", &first, "--force", "--grace-period=0"];
-    stage.site().kubectl(&kill)?;
-    let begun = Instant::now();
-    let second = next_holder(stage, &first)?;
-    stage.figure("after_a_kill_s", begun.elapsed().as_secs_f64());
-    stage.scale_operator(2)?;
-    let before = writes(stage, &second)?;
-    signal(stage, &second, "STOP")?;
-    let begun = Instant::now();
-    let third = next_holder(stage, &second)?;
-    stage.figure("after_a_pause_s", begun.elapsed().as_secs_f64());
-    stage.apply(&topic("meanwhile", "partitions: 1"))?;
-    stage.until_ready("topic.klamm.io", "meanwhile", "True", SOON)?;
-    std::thread::sleep(Duration::from_secs(60).saturating_sub(begun.elapsed()));
-    signal(stage, &second, "CONT")?;
-    until("the one that was paused answers", SOON, || Ok(writes(stage, &second).ok()))?;
-    stage.apply(&topic("later", "partitions: 1"))?;
-    stage.until_ready("topic.klamm.io", "later", "True", SOON)?;
-    std::thread::sleep(SOON);
-    let (now, leads) = (writes(stage, &second)?, stage.holder()?);
-    ensure!(now == before, "the one that was paused wrote:\n{before}\nand then\n{now}");
-    ensure!(leads == third, "{leads} leads, and not {third}");
-    let paused = stage.site().json(&["-n", OPERATOR, "get", "pod", &second])?;
+    signal(ctx, &first, "KILL")?;
+    let kill = ["-n", OPERATOR_NAMESPACE, "delete", "pod", &first, "--force", "--grace-period=0"];
+    ctx.env().kubectl(&kill)?;
+    let started_at = Instant::now();
+    let second = next_holder(ctx, &first)?;
+    ctx.record("after_a_kill_s", started_at.elapsed().as_secs_f64());
+    ctx.scale_operator(2)?;
+    let before = write_counters(ctx, &second)?;
+    signal(ctx, &second, "STOP")?;
+    let started_at = Instant::now();
+    let third = next_holder(ctx, &second)?;
+    ctx.record("after_a_pause_s", started_at.elapsed().as_secs_f64());
+    ctx.apply(&topic("meanwhile", "partitions: 1"))?;
+    ctx.wait_for_ready("topic.klamm.io", "meanwhile", "True", SHORT_TIMEOUT)?;
+    std::thread::sleep(Duration::from_secs(60).saturating_sub(started_at.elapsed()));
+    signal(ctx, &second, "CONT")?;
+    wait_until("the one that was paused answers", SHORT_TIMEOUT, || {
+        Ok(write_counters(ctx, &second).ok())
+    })?;
+    ctx.apply(&topic("later", "partitions: 1"))?;
+    ctx.wait_for_ready("topic.klamm.io", "later", "True", SHORT_TIMEOUT)?;
+    std::thread::sleep(SHORT_TIMEOUT);
+    let (current, leader) = (write_counters(ctx, &second)?, ctx.lease_holder()?);
+    ensure!(current == before, "the one that was paused wrote:\n{before}\nand then\n{current}");
+    ensure!(leader == third, "{leader} leads, and not {third}");
+    let paused = ctx.env().json(&["-n", OPERATOR_NAMESPACE, "get", "pod", &second])?;
     let restarts = &paused["status"]["containerStatuses"][0]["restartCount"];
     ensure!(*restarts == 0, "it was restarted, and not paused: {restarts}");
     Ok(())
 }
 
-fn signal(stage: &Stage<'_>, pod: &str, signal: &str) -> Result<()> {
-    signal_to(stage.process(OPERATOR, pod)?, signal)
+fn signal(ctx: &TestContext<'_>, pod: &str, signal: &str) -> Result<()> {
+    send_signal(ctx.pid(OPERATOR_NAMESPACE, pod)?, signal)
 }
 
-fn few_rights(stage: &mut Stage<'_>) -> Result<()> {
-    let site = stage.site();
-    let only = format!("watchNamespaces={{{}}}", stage.namespace());
-    site.install_operator(&["--set", &only])?;
-    let result = works_with_few_rights(stage);
+fn namespaced_rbac(ctx: &mut TestContext<'_>) -> Result<()> {
+    let env = ctx.env();
+    let watch_setting = format!("watchNamespaces={{{}}}", ctx.namespace());
+    env.install_operator(&["--set", &watch_setting])?;
+    let result = check_namespaced_rbac(ctx);
     // Others need the operator of all namespaces, whatever became of this.
-    site.install_operator(&[]).and(result)
+    env.install_operator(&[]).and(result)
 }
 
-fn works_with_few_rights(stage: &mut Stage<'_>) -> Result<()> {
-    let site = stage.site();
-    let who = format!("--as=system:serviceaccount:{OPERATOR}:{OPERATOR_RELEASE}");
-    let may = |verb: &str, what: &str, namespace: &str| {
-        let said = site.kubectl(&["auth", "can-i", verb, what, "-n", namespace, &who]);
-        said.is_ok_and(|said| said.trim() == "yes")
+fn check_namespaced_rbac(ctx: &mut TestContext<'_>) -> Result<()> {
+    let env = ctx.env();
+    let impersonate = format!("--as=system:serviceaccount:{OPERATOR_NAMESPACE}:{OPERATOR_RELEASE}");
+    let can = |verb: &str, resource: &str, namespace: &str| {
+        let output = env.kubectl(&["auth", "can-i", verb, resource, "-n", namespace, &impersonate]);
+        output.is_ok_and(|output| output.trim() == "yes")
     };
-    ensure!(may("patch", "topics.klamm.io", stage.namespace()), "it may not do its work");
-    for (verb, what) in [
+    ensure!(can("patch", "topics.klamm.io", ctx.namespace()), "it may not do its work");
+    for (verb, resource) in [
         ("list", "topics.klamm.io"),
         ("get", "pods"),
         ("create", "statefulsets.apps"),
@@ -206,117 +216,137 @@ fn works_with_few_rights(stage: &mut Stage<'_>) -> Result<()> {
         ("list", "nodes"),
         ("list", "namespaces"),
     ] {
-        ensure!(!may(verb, what, "default"), "it may {verb} {what} elsewhere");
+        ensure!(!can(verb, resource, "default"), "it may {verb} {resource} elsewhere");
     }
-    let roles = site.json(&["get", "clusterrolebindings", "-l", "app.kubernetes.io/name=klamm"])?;
-    let none = roles["items"].as_array().is_some_and(Vec::is_empty);
-    ensure!(none, "it has rights in the whole cluster: {roles}");
-    begin(stage)
+    let roles = env.json(&["get", "clusterrolebindings", "-l", "app.kubernetes.io/name=klamm"])?;
+    let has_no_bindings = roles["items"].as_array().is_some_and(Vec::is_empty);
+    ensure!(has_no_bindings, "it has rights in the whole cluster: {roles}");
+    set_up(ctx)
 }
 
-fn comes_back(stage: &mut Stage<'_>) -> Result<()> {
-    begin(stage)?;
-    let before = stage.pod_uids("demo")?;
-    let site = stage.site();
-    site.uninstall_operator()?;
-    let result = is_left_alone(stage, &before);
-    site.install_operator(&[]).and(result)?;
-    stage.apply(&topic("later", "partitions: 1"))?;
-    stage.until_ready("topic.klamm.io", "later", "True", READY)?;
-    stage.until_ready("cluster.klamm.io", "demo", "True", SOON)?;
-    let after = stage.pod_uids("demo")?;
+fn reinstall(ctx: &mut TestContext<'_>) -> Result<()> {
+    set_up(ctx)?;
+    let before = ctx.pod_uids("demo")?;
+    let env = ctx.env();
+    env.uninstall_operator()?;
+    let result = check_without_operator(ctx, &before);
+    env.install_operator(&[]).and(result)?;
+    ctx.apply(&topic("later", "partitions: 1"))?;
+    ctx.wait_for_ready("topic.klamm.io", "later", "True", READY_TIMEOUT)?;
+    ctx.wait_for_ready("cluster.klamm.io", "demo", "True", SHORT_TIMEOUT)?;
+    let after = ctx.pod_uids("demo")?;
     ensure!(after == before, "brokers were restarted: {before:?}, {after:?}");
-    until("the topic is held again", SOON, || {
-        let orders = stage.get("topic.klamm.io", "orders")?;
+    wait_until("the topic is held again", SHORT_TIMEOUT, || {
+        let orders = ctx.get("topic.klamm.io", "orders")?;
         Ok(orders["metadata"]["finalizers"].as_array().filter(|it| !it.is_empty()).map(drop))
     })
 }
 
-fn is_left_alone(stage: &Stage<'_>, before: &[(String, String)]) -> Result<()> {
+fn check_without_operator(ctx: &TestContext<'_>, before: &[(String, String)]) -> Result<()> {
     for kind in ["clusters", "topics", "consumergroups"] {
-        stage.site().kubectl(&["get", "crd", &format!("{kind}.klamm.io")])?;
+        ctx.env().kubectl(&["get", "crd", &format!("{kind}.klamm.io")])?;
     }
-    let operators = stage.site().json(&["-n", OPERATOR, "get", "pods", "-l", OPERATORS])?;
+    let operators =
+        ctx.env().json(&["-n", OPERATOR_NAMESPACE, "get", "pods", "-l", OPERATOR_SELECTOR])?;
     ensure!(operators["items"].as_array().is_some_and(Vec::is_empty), "it still runs: {operators}");
     let file = tempfile::NamedTempFile::new()?;
     std::fs::write(file.path(), "without an operator\n")?;
-    klamm(stage, &["produce", "orders", "--file", &file.path().display().to_string()])?;
-    let read = klamm(stage, &["consume", "orders", "--exit-at-end"])?;
+    klamm(ctx, &["produce", "orders", "--file", &file.path().display().to_string()])?;
+    let read = klamm(ctx, &["consume", "orders", "--exit-at-end"])?;
     ensure!(read == "without an operator\n", "{read:?}");
-    let orders = stage.get("topic.klamm.io", "orders")?;
-    let held = orders["metadata"]["finalizers"].as_array().is_some_and(|it| !it.is_empty());
-    ensure!(!held, "nobody is left who lets the topic go: {}", orders["metadata"]);
-    let now = stage.pod_uids("demo")?;
-    ensure!(now == before, "brokers were restarted: {before:?}, {now:?}");
+    let orders = ctx.get("topic.klamm.io", "orders")?;
+    let has_finalizer =
+        orders["metadata"]["finalizers"].as_array().is_some_and(|it| !it.is_empty());
+    ensure!(!has_finalizer, "nobody is left who lets the topic go: {}", orders["metadata"]);
+    let current = ctx.pod_uids("demo")?;
+    ensure!(current == before, "brokers were restarted: {before:?}, {current:?}");
     Ok(())
 }
 
-fn by_other_ways(stage: &mut Stage<'_>) -> Result<()> {
-    begin(stage)?;
-    let before = stage.pod_uids("demo")?;
-    let site = stage.site();
-    site.uninstall_operator()?;
-    let result = is_installed_by_other_ways(stage, &before);
+fn installation_methods(ctx: &mut TestContext<'_>) -> Result<()> {
+    set_up(ctx)?;
+    let before = ctx.pod_uids("demo")?;
+    let env = ctx.env();
+    env.uninstall_operator()?;
+    let result = check_installation_methods(ctx, &before);
     // As others expect it, whatever became of this.
-    let gone =
-        ["uninstall", OTHER_RELEASE, "--namespace", OPERATOR, "--wait", "--ignore-not-found"];
-    site.helm(&gone)?;
-    site.install_operator(&["--take-ownership"]).and(result)
+    let uninstall = [
+        "uninstall",
+        OTHER_RELEASE,
+        "--namespace",
+        OPERATOR_NAMESPACE,
+        "--wait",
+        "--ignore-not-found",
+    ];
+    env.helm(&uninstall)?;
+    env.install_operator(&["--take-ownership"]).and(result)
 }
 
-fn is_installed_by_other_ways(stage: &Stage<'_>, before: &[(String, String)]) -> Result<()> {
-    let site = stage.site();
-    let works = |name: &str| -> Result<()> {
-        stage.apply(&topic(name, "partitions: 1"))?;
-        stage.until_ready("topic.klamm.io", name, "True", READY)?;
-        stage.until_ready("cluster.klamm.io", "demo", "True", SOON)?;
-        let now = stage.pod_uids("demo")?;
-        ensure!(now == before, "{name}: brokers were restarted: {before:?}, {now:?}");
+fn check_installation_methods(ctx: &TestContext<'_>, before: &[(String, String)]) -> Result<()> {
+    let env = ctx.env();
+    let check = |name: &str| -> Result<()> {
+        ctx.apply(&topic(name, "partitions: 1"))?;
+        ctx.wait_for_ready("topic.klamm.io", name, "True", READY_TIMEOUT)?;
+        ctx.wait_for_ready("cluster.klamm.io", "demo", "True", SHORT_TIMEOUT)?;
+        let current = ctx.pod_uids("demo")?;
+        ensure!(current == before, "{name}: brokers were restarted: {before:?}, {current:?}");
         Ok(())
     };
     let manifests = concat!(env!("CARGO_MANIFEST_DIR"), "/../manifests");
-    site.kubectl(&["apply", "--server-side", "--force-conflicts", "-k", manifests])?;
-    works("by-kubectl").context("installed by kubectl")?;
-    site.install_operator(&["--take-ownership"])?;
-    works("by-helm").context("installed by Helm, over kubectl's")?;
-    site.uninstall_operator()?;
+    env.kubectl(&["apply", "--server-side", "--force-conflicts", "-k", manifests])?;
+    check("by-kubectl").context("installed by kubectl")?;
+    env.install_operator(&["--take-ownership"])?;
+    check("by-helm").context("installed by Helm, over kubectl's")?;
+    env.uninstall_operator()?;
     let chart = concat!(env!("CARGO_MANIFEST_DIR"), "/../charts/klamm-operator");
-    let other =
-        ["install", OTHER_RELEASE, chart, "--namespace", OPERATOR, "--wait", "--timeout=60s"];
-    site.helm(&other)?;
-    works("by-another").context("installed by a release of another name")
+    let other = [
+        "install",
+        OTHER_RELEASE,
+        chart,
+        "--namespace",
+        OPERATOR_NAMESPACE,
+        "--wait",
+        "--timeout=60s",
+    ];
+    env.helm(&other)?;
+    check("by-another").context("installed by a release of another name")
 }
 
-fn protected(stage: &mut Stage<'_>) -> Result<()> {
-    let is_protected = |value: bool| {
+fn deletion_protection(ctx: &mut TestContext<'_>) -> Result<()> {
+    let cluster_yaml = |value: bool| {
         let spec = format!("spec: {{deletionProtection: {value}, ");
         cluster("demo", 1).replace("spec: {", &spec)
     };
-    let all = is_protected(true) + &topic("orders", "") + &topic("own", "deletionProtection: true");
-    stage.apply(&all)?;
-    stage.until_ready("topic.klamm.io", "orders", "True", READY)?;
-    let id = stage.get("topic.klamm.io", "orders")?["status"]["topicId"].take();
-    let delete = ["-n", stage.namespace(), "delete", "-f", "-", "--timeout=10s"];
-    let why =
-        stage.site().kubectl_with(&delete, &all).err().map(|it| it.to_string()).unwrap_or_default();
-    for refused in ["Cluster demo", "Topic own"] {
-        let is_refused = why.contains(&format!("{refused} is protected from deletion"));
-        ensure!(is_refused, "{refused} was deleted, or nothing was said: {why:?}");
+    let resources =
+        cluster_yaml(true) + &topic("orders", "") + &topic("own", "deletionProtection: true");
+    ctx.apply(&resources)?;
+    ctx.wait_for_ready("topic.klamm.io", "orders", "True", READY_TIMEOUT)?;
+    let id = ctx.get("topic.klamm.io", "orders")?["status"]["topicId"].take();
+    let delete = ["-n", ctx.namespace(), "delete", "-f", "-", "--timeout=10s"];
+    let error = ctx
+        .env()
+        .kubectl_with_input(&delete, &resources)
+        .err()
+        .map(|it| it.to_string())
+        .unwrap_or_default();
+    for resource in ["Cluster demo", "Topic own"] {
+        let is_rejected = error.contains(&format!("{resource} is protected from deletion"));
+        ensure!(is_rejected, "{resource} was deleted, or nothing was said: {error:?}");
     }
-    stage.kubectl(&["wait", "--for=delete", "topic.klamm.io/orders", "--timeout=20s"])?;
-    stage.apply(&all)?;
-    stage.until_ready("topic.klamm.io", "orders", "True Adopted", READY)?;
+    ctx.kubectl(&["wait", "--for=delete", "topic.klamm.io/orders", "--timeout=20s"])?;
+    ctx.apply(&resources)?;
+    ctx.wait_for_ready("topic.klamm.io", "orders", "True Adopted", READY_TIMEOUT)?;
     ensure!(
-        stage.get("topic.klamm.io", "orders")?["status"]["topicId"] == id,
+        ctx.get("topic.klamm.io", "orders")?["status"]["topicId"] == id,
         "the topic was replaced"
     );
-    stage.apply(&is_protected(false))?;
-    stage.kubectl(&["delete", "cluster.klamm.io", "demo", "--timeout=30s"])?;
-    let said = stage.site().kubectl(&["delete", "crd", "topics.klamm.io", "--dry-run=server"]);
-    let why = said.err().map(|error| format!("{error:#}")).unwrap_or_default();
+    ctx.apply(&cluster_yaml(false))?;
+    ctx.kubectl(&["delete", "cluster.klamm.io", "demo", "--timeout=30s"])?;
+    let result = ctx.env().kubectl(&["delete", "crd", "topics.klamm.io", "--dry-run=server"]);
+    let error = result.err().map(|error| format!("{error:#}")).unwrap_or_default();
     ensure!(
-        why.contains("klamm.io/deletion=allowed"),
-        "it was deleted, or nothing was said: {why:?}"
+        error.contains("klamm.io/deletion=allowed"),
+        "it was deleted, or nothing was said: {error:?}"
     );
     Ok(())
 }

@@ -5,237 +5,258 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
-use super::super::evidence::OPERATOR;
-use super::super::invariants::writes;
-use super::super::stage::{condition, until};
-use super::super::{Scenario, Stage};
+use super::super::context::{condition, wait_until};
+use super::super::diagnostics::OPERATOR_NAMESPACE;
+use super::super::invariants::operator_writes;
+use super::super::{Scenario, TestContext};
 use super::{cluster, klamm, topic};
-use crate::process::{memory, until_each};
+use crate::process::{memory_bytes, wait_until_every};
 
 pub(super) const ALL: &[Scenario] = &[
     Scenario {
         number: 12,
         name: "a thousand topics by thirty-two requests at once are ready in twenty seconds",
-        limit: Duration::from_secs(240),
+        time_limit: Duration::from_secs(240),
         is_smoke: false,
         needs_testbed: true,
-        run: thousand,
+        run: thousand_topics,
     },
     Scenario {
         number: 75,
         name: "ten thousand topics become ready, and then the operator is quiet",
-        limit: Duration::from_secs(1800),
+        time_limit: Duration::from_secs(1800),
         is_smoke: false,
         needs_testbed: true,
-        run: ten_thousand,
+        run: ten_thousand_topics,
     },
     Scenario {
         number: 76,
         name: "a hundred Clusters whose brokers cannot run get their objects, and say what they lack",
-        limit: Duration::from_secs(600),
+        time_limit: Duration::from_secs(600),
         is_smoke: false,
         needs_testbed: true,
         run: hundred_clusters,
     },
 ];
 
-const AT_ONCE: usize = 32;
+const CONCURRENCY: usize = 32;
 /// How long a thousand topics may take.
-const READY: Duration = Duration::from_secs(20);
+const READY_LIMIT: Duration = Duration::from_secs(20);
 /// How much of a machine's memory the operator may ever have taken.
-const OPERATOR_BYTES: u64 = 64 << 20;
+const MEMORY_MAX: u64 = 64 << 20;
 /// The same with ten thousand topics: half of what the chart gives it.
-const OPERATOR_BYTES_AT_MOST: u64 = 256 << 20;
+const MEMORY_MAX_10K_TOPICS: u64 = 256 << 20;
 /// After which time a thousand are given up; the figure is more telling than a wait that ends at the limit.
-const GIVEN_UP: Duration = Duration::from_secs(120);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(120);
 /// How long an operator with nothing to do is watched.
-const QUIET: Duration = Duration::from_secs(60);
+const IDLE_PERIOD: Duration = Duration::from_secs(60);
 /// How much of it that may work: a twentieth.
-const QUIET_CPU_S: f64 = 3.0;
+const IDLE_CPU_SECONDS_MAX: f64 = 3.0;
 /// Before, it looks once more at what has changed last.
-const LAST_LOOKS: Duration = Duration::from_secs(20);
+const FINAL_RECONCILE_TIME: Duration = Duration::from_secs(20);
 const CLUSTERS: usize = 100;
 const REQUESTS: &str = "klamm_operator_api_requests_total";
 const NOT_READY: &str = "klamm_operator_resources_not_ready";
-const LOOKS: &str = "klamm_operator_reconciles_total";
+const RECONCILES: &str = "klamm_operator_reconciles_total";
 
-fn thousand(stage: &mut Stage<'_>) -> Result<()> {
-    let took = make_topics(stage, 1)?;
-    has_taken_at_most(stage, OPERATOR_BYTES)?;
-    ensure!(took <= READY, "it took {took:?}");
+fn thousand_topics(ctx: &mut TestContext<'_>) -> Result<()> {
+    let elapsed = create_topics(ctx, 1)?;
+    check_peak_memory(ctx, MEMORY_MAX)?;
+    ensure!(elapsed <= READY_LIMIT, "it took {elapsed:?}");
     Ok(())
 }
 
-fn ten_thousand(stage: &mut Stage<'_>) -> Result<()> {
-    let holder = fresh_operator(stage)?;
-    make_topics(stage, 10)?;
-    is_quiet(stage, &holder)?;
-    is_made_again(stage, "topic-0042")?;
-    delete_all(stage, "topics")?;
-    has_taken_at_most(stage, OPERATOR_BYTES_AT_MOST)
+fn ten_thousand_topics(ctx: &mut TestContext<'_>) -> Result<()> {
+    let holder = fresh_operator(ctx)?;
+    create_topics(ctx, 10)?;
+    check_idle(ctx, &holder)?;
+    check_topic_recreated(ctx, "topic-0042")?;
+    delete_all(ctx, "topics")?;
+    check_peak_memory(ctx, MEMORY_MAX_10K_TOPICS)
 }
 
 /// Being quiet, it has not stopped to listen: a topic that somebody deletes with a client comes back.
-fn is_made_again(stage: &mut Stage<'_>, name: &str) -> Result<()> {
-    let id = || anyhow::Ok(stage.get("topic.klamm.io", name)?["status"]["topicId"].take());
-    let (before, begun) = (id()?, Instant::now());
-    klamm(stage, &["topic", "delete", name])?;
-    until("it is there again", READY, || {
+fn check_topic_recreated(ctx: &mut TestContext<'_>, name: &str) -> Result<()> {
+    let id = || anyhow::Ok(ctx.get("topic.klamm.io", name)?["status"]["topicId"].take());
+    let (before, started_at) = (id()?, Instant::now());
+    klamm(ctx, &["topic", "delete", name])?;
+    wait_until("it is there again", READY_LIMIT, || {
         Ok(Some(id()?).filter(|it| it.is_string() && *it != before))
     })?;
-    stage.figure("made_again_s", begun.elapsed().as_secs_f64());
+    ctx.record("made_again_s", started_at.elapsed().as_secs_f64());
     Ok(())
 }
 
-fn hundred_clusters(stage: &mut Stage<'_>) -> Result<()> {
-    let holder = fresh_operator(stage)?;
-    let nowhere = "spec: {template: {nodeSelector: {example.com/machine: none}}, ";
-    let declared = |it| cluster(&format!("demo-{it:03}"), 3).replace("spec: {", nowhere);
-    let begun = Instant::now();
-    create(stage, "clusters", &(0..CLUSTERS).map(declared).collect::<Vec<_>>())?;
+fn hundred_clusters(ctx: &mut TestContext<'_>) -> Result<()> {
+    let holder = fresh_operator(ctx)?;
+    let unschedulable = "spec: {template: {nodeSelector: {example.com/machine: none}}, ";
+    let cluster_yaml = |it| cluster(&format!("demo-{it:03}"), 3).replace("spec: {", unschedulable);
+    let started_at = Instant::now();
+    create(ctx, "clusters", &(0..CLUSTERS).map(cluster_yaml).collect::<Vec<_>>())?;
     let count = |group: &str, kind: &str| {
-        let ours = format!(
+        let url = format!(
             "/{group}/namespaces/{}/{kind}?labelSelector=klamm.io/cluster",
-            stage.namespace()
+            ctx.namespace()
         );
-        anyhow::Ok(items(stage, &ours)?.len())
+        anyhow::Ok(items(ctx, &url)?.len())
     };
-    until_each(Duration::from_secs(2), "all have their objects", GIVEN_UP, || {
-        let is_all = count("apis/apps/v1", "statefulsets")? == CLUSTERS
+    wait_until_every(Duration::from_secs(2), "all have their objects", WAIT_TIMEOUT, || {
+        let is_complete = count("apis/apps/v1", "statefulsets")? == CLUSTERS
             && count("apis/policy/v1", "poddisruptionbudgets")? == CLUSTERS
             && count("api/v1", "services")? >= 2 * CLUSTERS
-            && with_ready(stage, "clusters", "reason", "Creating")? == CLUSTERS;
-        Ok(is_all.then_some(()))
+            && count_by_ready(ctx, "clusters", "reason", "Creating")? == CLUSTERS;
+        Ok(is_complete.then_some(()))
     })?;
-    let applied = begun.elapsed();
+    let applied = started_at.elapsed();
     // Kubernetes makes some twenty a second, and the operator tells of each.
     let mut before = 0;
-    until_each(Duration::from_secs(20), "all pods wait, and that is told", 2 * GIVEN_UP, || {
-        let wrote = writes(stage)?.len();
-        let is_told = std::mem::replace(&mut before, wrote) == wrote;
-        Ok((is_told && count("api/v1", "pods")? == 3 * CLUSTERS).then_some(()))
-    })?;
-    stage.figure("applied_s", applied.as_secs_f64());
-    is_quiet(stage, &holder)?;
-    has_taken_at_most(stage, OPERATOR_BYTES)?;
-    delete_all(stage, "clusters")?;
-    let pods = format!("/api/v1/namespaces/{}/pods?limit=1", stage.namespace());
-    until_each(Duration::from_secs(2), "their pods are gone", GIVEN_UP, || {
-        Ok(items(stage, &pods)?.is_empty().then_some(()))
+    wait_until_every(
+        Duration::from_secs(20),
+        "all pods wait, and that is told",
+        2 * WAIT_TIMEOUT,
+        || {
+            let write_count = operator_writes(ctx)?.len();
+            let is_idle = std::mem::replace(&mut before, write_count) == write_count;
+            Ok((is_idle && count("api/v1", "pods")? == 3 * CLUSTERS).then_some(()))
+        },
+    )?;
+    ctx.record("applied_s", applied.as_secs_f64());
+    check_idle(ctx, &holder)?;
+    check_peak_memory(ctx, MEMORY_MAX)?;
+    delete_all(ctx, "clusters")?;
+    let pods = format!("/api/v1/namespaces/{}/pods?limit=1", ctx.namespace());
+    wait_until_every(Duration::from_secs(2), "their pods are gone", WAIT_TIMEOUT, || {
+        Ok(items(ctx, &pods)?.is_empty().then_some(()))
     })
 }
 
 /// Declares a Cluster, and so many thousands of topics; gives how long it takes until these are ready.
-fn make_topics(stage: &mut Stage<'_>, thousands: u32) -> Result<Duration> {
-    stage.apply(&cluster("demo", 3))?;
-    stage.until_ready("cluster.klamm.io", "demo", "True", Duration::from_secs(60))?;
+fn create_topics(ctx: &mut TestContext<'_>, thousands: u32) -> Result<Duration> {
+    ctx.apply(&cluster("demo", 3))?;
+    ctx.wait_for_ready("cluster.klamm.io", "demo", "True", Duration::from_secs(60))?;
     let topics: Vec<String> = (0..thousands * 1000)
         .map(|it| topic(&format!("topic-{it:04}"), "partitions: 1, replicas: 3"))
         .collect();
-    let before = writes(stage)?.len();
-    let begun = Instant::now();
-    create(stage, "topics", &topics)?;
-    stage.figure("created_s", begun.elapsed().as_secs_f64());
+    let before = operator_writes(ctx)?.len();
+    let started_at = Instant::now();
+    create(ctx, "topics", &topics)?;
+    ctx.record("created_s", started_at.elapsed().as_secs_f64());
     // Repeated lists of all topics would be a large part of the API server's load, so one only confirms the result.
-    let metrics =
-        format!("/api/v1/namespaces/{OPERATOR}/pods/{}:9644/proxy/metrics", stage.holder()?);
-    let took =
-        until_each(Duration::from_secs(1), "all topics are ready", thousands * GIVEN_UP, || {
-            let pending = crate::monitoring::sum(&stage.api().get_text(&metrics)?, NOT_READY);
-            let took = begun.elapsed();
+    let metrics = format!(
+        "/api/v1/namespaces/{OPERATOR_NAMESPACE}/pods/{}:9644/proxy/metrics",
+        ctx.lease_holder()?
+    );
+    let elapsed = wait_until_every(
+        Duration::from_secs(1),
+        "all topics are ready",
+        thousands * WAIT_TIMEOUT,
+        || {
+            let pending = crate::monitoring::sum(&ctx.api().get_text(&metrics)?, NOT_READY);
+            let elapsed = started_at.elapsed();
             let is_ready = pending.is_none_or(|it| it < 1.0)
-                && with_ready(stage, "topics", "status", "True")? == topics.len();
-            Ok(is_ready.then_some(took))
-        })?;
-    stage.figure("ready_s", took.as_secs_f64());
-    let wrote = writes(stage)?.len() - before;
-    stage.figure("writes_per_topic", wrote as f64 / topics.len() as f64);
-    Ok(took)
+                && count_by_ready(ctx, "topics", "status", "True")? == topics.len();
+            Ok(is_ready.then_some(elapsed))
+        },
+    )?;
+    ctx.record("ready_s", elapsed.as_secs_f64());
+    let write_count = operator_writes(ctx)?.len() - before;
+    ctx.record("writes_per_topic", write_count as f64 / topics.len() as f64);
+    Ok(elapsed)
 }
 
 /// Has another operator take over, whose memory and counts are this scenario's alone; gives its pod.
-fn fresh_operator(stage: &Stage<'_>) -> Result<String> {
-    let before = stage.holder()?;
-    stage.kill_operator()?;
-    stage.until_succeeded(&before)?;
-    stage.holder()
+fn fresh_operator(ctx: &TestContext<'_>) -> Result<String> {
+    let before = ctx.lease_holder()?;
+    ctx.kill_operator()?;
+    ctx.wait_for_new_leader(&before)?;
+    ctx.lease_holder()
 }
 
 /// Tells how many requests the operator has made, and what it does in the next minute, in which it may write nothing.
-fn is_quiet(stage: &mut Stage<'_>, holder: &str) -> Result<()> {
-    let so_far = || {
-        let told = |series| stage.metric(OPERATOR, holder, series);
-        anyhow::Ok((told(REQUESTS)?, told(LOOKS)?, told("klamm_operator_cpu_seconds_total")?))
+fn check_idle(ctx: &mut TestContext<'_>, holder: &str) -> Result<()> {
+    let counters = || {
+        let metric = |series| ctx.metric(OPERATOR_NAMESPACE, holder, series);
+        anyhow::Ok((
+            metric(REQUESTS)?,
+            metric(RECONCILES)?,
+            metric("klamm_operator_cpu_seconds_total")?,
+        ))
     };
-    let wrote = writes(stage)?.len();
-    std::thread::sleep(LAST_LOOKS);
-    let (requests, looks, cpu_s) = so_far()?;
-    std::thread::sleep(QUIET);
-    let (more_requests, more_looks, more_cpu_s) = so_far()?;
+    let write_count = operator_writes(ctx)?.len();
+    std::thread::sleep(FINAL_RECONCILE_TIME);
+    let (requests, reconciles, cpu_s) = counters()?;
+    std::thread::sleep(IDLE_PERIOD);
+    let (requests_after, reconciles_after, cpu_s_after) = counters()?;
     let restarts = "-o=jsonpath={.status.containerStatuses[0].restartCount}";
-    let restarts = stage.site().kubectl(&["-n", OPERATOR, "get", "pod", holder, restarts])?;
+    let restarts =
+        ctx.env().kubectl(&["-n", OPERATOR_NAMESPACE, "get", "pod", holder, restarts])?;
     ensure!(restarts == "0", "the operator was restarted {restarts} times");
-    let log = stage.site().kubectl(&["-n", OPERATOR, "logs", holder])?;
+    let log = ctx.env().kubectl(&["-n", OPERATOR_NAMESPACE, "logs", holder])?;
     let terms = log.matches("acquired the leader lease").count();
     ensure!(terms == 1, "the operator began to lead {terms} times");
-    stage.figure("requests", requests);
-    stage.figure("quiet_requests", more_requests - requests);
-    stage.figure("quiet_looks", more_looks - looks);
-    stage.figure("quiet_cpu_s", more_cpu_s - cpu_s);
-    ensure!(more_cpu_s - cpu_s <= QUIET_CPU_S, "it is busy with nothing");
-    let more = writes(stage)?.split_off(wrote);
-    ensure!(more.is_empty(), "it has written {} times more, first {:?}", more.len(), more.first());
+    ctx.record("requests", requests);
+    ctx.record("quiet_requests", requests_after - requests);
+    ctx.record("quiet_looks", reconciles_after - reconciles);
+    ctx.record("quiet_cpu_s", cpu_s_after - cpu_s);
+    ensure!(cpu_s_after - cpu_s <= IDLE_CPU_SECONDS_MAX, "it is busy with nothing");
+    let new_writes = operator_writes(ctx)?.split_off(write_count);
+    ensure!(
+        new_writes.is_empty(),
+        "it has written {} times more, first {:?}",
+        new_writes.len(),
+        new_writes.first()
+    );
     Ok(())
 }
 
-fn has_taken_at_most(stage: &mut Stage<'_>, bytes: u64) -> Result<()> {
-    let most = memory(stage.process(OPERATOR, &stage.holder()?)?, "VmHWM")?;
-    stage.figure("operator_bytes", most as f64);
-    ensure!(most <= bytes, "the operator took {most} bytes");
+fn check_peak_memory(ctx: &mut TestContext<'_>, bytes: u64) -> Result<()> {
+    let peak = memory_bytes(ctx.pid(OPERATOR_NAMESPACE, &ctx.lease_holder()?)?, "VmHWM")?;
+    ctx.record("operator_bytes", peak as f64);
+    ensure!(peak <= bytes, "the operator took {peak} bytes");
     Ok(())
 }
 
 /// Where the API server has the stage's resources of a kind.
-fn path(stage: &Stage<'_>, kind: &str) -> String {
-    format!("/apis/klamm.io/v1alpha1/namespaces/{}/{kind}", stage.namespace())
+fn path(ctx: &TestContext<'_>, kind: &str) -> String {
+    format!("/apis/klamm.io/v1alpha1/namespaces/{}/{kind}", ctx.namespace())
 }
 
-fn items(stage: &Stage<'_>, path: &str) -> Result<Vec<Value>> {
-    stage.api().get(path)?["items"].as_array_mut().map(std::mem::take).context("a list has items")
+fn items(ctx: &TestContext<'_>, path: &str) -> Result<Vec<Value>> {
+    ctx.api().get(path)?["items"].as_array_mut().map(std::mem::take).context("a list has items")
 }
 
-fn create(stage: &Stage<'_>, kind: &str, resources: &[String]) -> Result<()> {
-    let (api, path) = (stage.api(), &path(stage, kind));
-    side_by_side(resources, |it| api.create(path, it))
+fn create(ctx: &TestContext<'_>, kind: &str, resources: &[String]) -> Result<()> {
+    let (api, path) = (ctx.api(), &path(ctx, kind));
+    for_each_concurrently(resources, |it| api.create(path, it))
 }
 
 /// Makes a request for each, [`AT_ONCE`] at a time.
-fn side_by_side<T: Sync>(all: &[T], ask: impl Fn(&T) -> Result<()> + Sync) -> Result<()> {
+fn for_each_concurrently<T: Sync>(all: &[T], send: impl Fn(&T) -> Result<()> + Sync) -> Result<()> {
     std::thread::scope(|scope| {
-        let asking: Vec<_> = all
-            .chunks(all.len().div_ceil(AT_ONCE))
-            .map(|some| scope.spawn(|| some.iter().try_for_each(&ask)))
+        let threads: Vec<_> = all
+            .chunks(all.len().div_ceil(CONCURRENCY))
+            .map(|chunk| scope.spawn(|| chunk.iter().try_for_each(&send)))
             .collect();
-        asking.into_iter().try_for_each(|it| it.join().expect("a request does not panic"))
+        threads.into_iter().try_for_each(|it| it.join().expect("a request does not panic"))
     })
 }
 
 /// So many would not go in the time that a namespace has.
-fn delete_all(stage: &mut Stage<'_>, kind: &str) -> Result<()> {
-    let (begun, api, path) = (Instant::now(), stage.api(), path(stage, kind));
-    side_by_side(&items(stage, &path)?, |resource| {
+fn delete_all(ctx: &mut TestContext<'_>, kind: &str) -> Result<()> {
+    let (started_at, api, path) = (Instant::now(), ctx.api(), path(ctx, kind));
+    for_each_concurrently(&items(ctx, &path)?, |resource| {
         let name = resource["metadata"]["name"].as_str().context("it has a name")?;
         api.delete(&format!("{path}/{name}"))
     })?;
-    until_each(Duration::from_secs(2), "all are gone", 5 * GIVEN_UP, || {
-        Ok(items(stage, &format!("{path}?limit=1"))?.is_empty().then_some(()))
+    wait_until_every(Duration::from_secs(2), "all are gone", 5 * WAIT_TIMEOUT, || {
+        Ok(items(ctx, &format!("{path}?limit=1"))?.is_empty().then_some(()))
     })?;
-    stage.figure("deleted_s", begun.elapsed().as_secs_f64());
+    ctx.record("deleted_s", started_at.elapsed().as_secs_f64());
     Ok(())
 }
 
 /// How many resources of a kind have this in a field of their condition `Ready`.
-fn with_ready(stage: &Stage<'_>, kind: &str, field: &str, wanted: &str) -> Result<usize> {
-    let all = items(stage, &path(stage, kind))?;
-    Ok(all.iter().filter(|it| condition(it, "Ready")[field] == wanted).count())
+fn count_by_ready(ctx: &TestContext<'_>, kind: &str, field: &str, expected: &str) -> Result<usize> {
+    let all = items(ctx, &path(ctx, kind))?;
+    Ok(all.iter().filter(|it| condition(it, "Ready")[field] == expected).count())
 }

@@ -4,105 +4,103 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 
-use super::super::stage::until;
-use super::super::{Scenario, Stage};
+use super::super::context::wait_until;
+use super::super::{Scenario, TestContext};
 use super::{cluster, klamm, topic};
 
 pub(super) const ALL: &[Scenario] = &[
     Scenario {
         number: 5,
         name: "a topic is created, grows, and is not let shrink",
-        limit: Duration::from_secs(60),
+        time_limit: Duration::from_secs(60),
         is_smoke: true,
         needs_testbed: false,
-        run: grows,
+        run: add_partitions,
     },
     Scenario {
         number: 6,
         name: "a setting that somebody else changes is put right, and told",
-        limit: Duration::from_secs(60),
+        time_limit: Duration::from_secs(60),
         is_smoke: false,
         needs_testbed: false,
-        run: drifts,
+        run: correct_drift,
     },
     Scenario {
         number: 8,
         name: "a topic that exists is adopted, and one with more partitions is left alone",
-        limit: Duration::from_secs(60),
+        time_limit: Duration::from_secs(60),
         is_smoke: false,
         needs_testbed: false,
-        run: adopts,
+        run: adopt,
     },
     Scenario {
         number: 9,
         name: "of two resources that want one topic the older has it, and deleting either keeps the topic",
-        limit: Duration::from_secs(60),
+        time_limit: Duration::from_secs(60),
         is_smoke: false,
         needs_testbed: false,
-        run: contested,
+        run: conflict,
     },
     Scenario {
         number: 10,
         name: "a topic goes by its policy, and never waits for a Cluster that is gone",
-        limit: Duration::from_secs(120),
+        time_limit: Duration::from_secs(120),
         is_smoke: true,
         needs_testbed: false,
-        run: deleted,
+        run: deletion_policy,
     },
 ];
 
 const KIND: &str = "topic.klamm.io";
-const SOON: Duration = Duration::from_secs(10);
+const SHORT_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long what somebody else changed may stay so.
-const PUT_RIGHT: Duration = Duration::from_secs(5);
+const DRIFT_TIMEOUT: Duration = Duration::from_secs(5);
 
-fn begin(stage: &Stage<'_>, more: &str) -> Result<()> {
-    stage.apply(&(cluster("demo", 1) + more))?;
-    stage.until_ready("cluster.klamm.io", "demo", "True", Duration::from_secs(30))?;
+fn set_up(ctx: &TestContext<'_>, extra_yaml: &str) -> Result<()> {
+    ctx.apply(&(cluster("demo", 1) + extra_yaml))?;
+    ctx.wait_for_ready("cluster.klamm.io", "demo", "True", Duration::from_secs(30))?;
     Ok(())
 }
 
 /// What `klamm topic describe` says of a topic, as JSON; nothing if there is none.
-fn describe(stage: &Stage<'_>, name: &str) -> Result<Option<serde_json::Value>> {
-    let bootstrap = stage.bootstrap("demo")?;
-    let said = stage
-        .klamm()?
-        .args(["topic", "describe", name, "-b", &bootstrap, "-o", "json"])
-        .output()?;
-    if !said.status.success() {
-        let why = String::from_utf8_lossy(&said.stderr);
-        ensure!(why.contains("does not exist"), "topic describe {name}: {why}");
+fn describe(ctx: &TestContext<'_>, name: &str) -> Result<Option<serde_json::Value>> {
+    let bootstrap = ctx.bootstrap("demo")?;
+    let output =
+        ctx.klamm()?.args(["topic", "describe", name, "-b", &bootstrap, "-o", "json"]).output()?;
+    if !output.status.success() {
+        let error = String::from_utf8_lossy(&output.stderr);
+        ensure!(error.contains("does not exist"), "topic describe {name}: {error}");
         return Ok(None);
     }
-    Ok(Some(serde_json::from_slice(&said.stdout).context("topic describe")?))
+    Ok(Some(serde_json::from_slice(&output.stdout).context("topic describe")?))
 }
 
-fn grows(stage: &mut Stage<'_>) -> Result<()> {
-    begin(stage, "")?;
-    stage.apply(&topic("orders", "partitions: 3"))?;
-    let took = stage.until_ready(KIND, "orders", "True", SOON)?;
-    stage.figure("created_s", took.as_secs_f64());
-    stage.apply(&topic("orders", "partitions: 12"))?;
-    until("it has grown", SOON, || {
-        let found = stage.get(KIND, "orders")?;
-        Ok((found["status"]["partitions"] == 12).then_some(()))
+fn add_partitions(ctx: &mut TestContext<'_>) -> Result<()> {
+    set_up(ctx, "")?;
+    ctx.apply(&topic("orders", "partitions: 3"))?;
+    let elapsed = ctx.wait_for_ready(KIND, "orders", "True", SHORT_TIMEOUT)?;
+    ctx.record("created_s", elapsed.as_secs_f64());
+    ctx.apply(&topic("orders", "partitions: 12"))?;
+    wait_until("it has grown", SHORT_TIMEOUT, || {
+        let object = ctx.get(KIND, "orders")?;
+        Ok((object["status"]["partitions"] == 12).then_some(()))
     })?;
-    let why = stage.refused(&topic("orders", "partitions: 3"))?;
-    ensure!(why.contains("cannot shrink"), "{why}");
+    let error = ctx.apply_expecting_error(&topic("orders", "partitions: 3"))?;
+    ensure!(error.contains("cannot shrink"), "{error}");
     Ok(())
 }
 
-fn drifts(stage: &mut Stage<'_>) -> Result<()> {
-    begin(
-        stage,
+fn correct_drift(ctx: &mut TestContext<'_>) -> Result<()> {
+    set_up(
+        ctx,
         &topic(
             "orders",
             "partitions: 3, config: {segment.bytes: \"1048576\"}, unmanagedConfig: [retention.ms]",
         ),
     )?;
-    stage.until_ready(KIND, "orders", "True", SOON)?;
+    ctx.wait_for_ready(KIND, "orders", "True", SHORT_TIMEOUT)?;
     klamm(
-        stage,
+        ctx,
         &[
             "topic",
             "alter",
@@ -113,83 +111,83 @@ fn drifts(stage: &mut Stage<'_>) -> Result<()> {
             "retention.ms=1000000",
         ],
     )?;
-    let begun = Instant::now();
-    until("it is put right", PUT_RIGHT, || {
-        let found = stage.get(KIND, "orders")?;
-        Ok((found["status"]["drift"]["count"] == 1).then_some(()))
+    let started_at = Instant::now();
+    wait_until("it is put right", DRIFT_TIMEOUT, || {
+        let object = ctx.get(KIND, "orders")?;
+        Ok((object["status"]["drift"]["count"] == 1).then_some(()))
     })?;
-    stage.figure("put_right_s", begun.elapsed().as_secs_f64());
-    let events = stage.events("orders")?;
+    ctx.record("put_right_s", started_at.elapsed().as_secs_f64());
+    let events = ctx.events("orders")?;
     ensure!(events.iter().any(|it| it.starts_with("DriftCorrected")), "{events:?}");
-    let found = describe(stage, "orders")?.context("the topic is there")?.to_string();
-    ensure!(found.contains("1048576") && found.contains("1000000"), "{found}");
+    let object = describe(ctx, "orders")?.context("the topic is there")?.to_string();
+    ensure!(object.contains("1048576") && object.contains("1000000"), "{object}");
     Ok(())
 }
 
-fn adopts(stage: &mut Stage<'_>) -> Result<()> {
-    begin(stage, "")?;
-    klamm(stage, &["topic", "create", "orders", "--partitions", "6"])?;
-    klamm(stage, &["topic", "create", "wide", "--partitions", "6"])?;
-    let declared = topic("orders", "partitions: 6") + &topic("wide", "partitions: 3");
-    stage.apply(&declared)?;
-    stage.until_ready(KIND, "orders", "True Adopted", SOON)?;
-    stage.until_ready(KIND, "wide", "False PartitionsLower", SOON)?;
+fn adopt(ctx: &mut TestContext<'_>) -> Result<()> {
+    set_up(ctx, "")?;
+    klamm(ctx, &["topic", "create", "orders", "--partitions", "6"])?;
+    klamm(ctx, &["topic", "create", "wide", "--partitions", "6"])?;
+    let topics = topic("orders", "partitions: 6") + &topic("wide", "partitions: 3");
+    ctx.apply(&topics)?;
+    ctx.wait_for_ready(KIND, "orders", "True Adopted", SHORT_TIMEOUT)?;
+    ctx.wait_for_ready(KIND, "wide", "False PartitionsLower", SHORT_TIMEOUT)?;
     Ok(())
 }
 
-fn contested(stage: &mut Stage<'_>) -> Result<()> {
-    begin(stage, &topic("first", "topicName: orders, partitions: 3"))?;
-    stage.until_ready(KIND, "first", "True", SOON)?;
-    stage.apply(&topic("second", "topicName: orders, partitions: 3"))?;
-    stage.until_ready(KIND, "second", "False Conflict", SOON)?;
-    stage.kubectl(&["delete", KIND, "second", "--timeout=10s"])?;
-    ensure!(describe(stage, "orders")?.is_some(), "the loser deleted the topic");
-    let id = stage.get(KIND, "first")?["status"]["topicId"].take();
-    stage.apply(&topic("renamed", "topicName: orders, partitions: 3"))?;
-    stage.kubectl(&["delete", KIND, "first", "--timeout=10s"])?;
-    stage.until_ready(KIND, "renamed", "True Adopted", SOON)?;
-    ensure!(stage.get(KIND, "renamed")?["status"]["topicId"] == id, "the topic was replaced");
+fn conflict(ctx: &mut TestContext<'_>) -> Result<()> {
+    set_up(ctx, &topic("first", "topicName: orders, partitions: 3"))?;
+    ctx.wait_for_ready(KIND, "first", "True", SHORT_TIMEOUT)?;
+    ctx.apply(&topic("second", "topicName: orders, partitions: 3"))?;
+    ctx.wait_for_ready(KIND, "second", "False Conflict", SHORT_TIMEOUT)?;
+    ctx.kubectl(&["delete", KIND, "second", "--timeout=10s"])?;
+    ensure!(describe(ctx, "orders")?.is_some(), "the loser deleted the topic");
+    let id = ctx.get(KIND, "first")?["status"]["topicId"].take();
+    ctx.apply(&topic("renamed", "topicName: orders, partitions: 3"))?;
+    ctx.kubectl(&["delete", KIND, "first", "--timeout=10s"])?;
+    ctx.wait_for_ready(KIND, "renamed", "True Adopted", SHORT_TIMEOUT)?;
+    ensure!(ctx.get(KIND, "renamed")?["status"]["topicId"] == id, "the topic was replaced");
     Ok(())
 }
 
-fn deleted(stage: &mut Stage<'_>) -> Result<()> {
-    let both =
+fn deletion_policy(ctx: &mut TestContext<'_>) -> Result<()> {
+    let policies =
         topic("goes", "partitions: 1") + &topic("stays", "partitions: 1, deletionPolicy: Retain");
-    begin(stage, &both)?;
+    set_up(ctx, &policies)?;
     for name in ["goes", "stays"] {
-        stage.until_ready(KIND, name, "True", SOON)?;
-        stage.kubectl(&["delete", KIND, name, "--timeout=10s"])?;
+        ctx.wait_for_ready(KIND, name, "True", SHORT_TIMEOUT)?;
+        ctx.kubectl(&["delete", KIND, name, "--timeout=10s"])?;
     }
-    if describe(stage, "goes")?.is_some() || describe(stage, "stays")?.is_none() {
+    if describe(ctx, "goes")?.is_some() || describe(ctx, "stays")?.is_none() {
         bail!("the policy was not followed");
     }
-    let two = topic("late", "partitions: 1") + &topic("waits", "partitions: 1");
-    stage.apply(&two)?;
-    stage.until_ready(KIND, "late", "True", SOON)?;
-    stage.until_ready(KIND, "waits", "True", SOON)?;
-    if stage.site().is_testbed() {
-        waits_for_brokers(stage)?;
+    let topics = topic("late", "partitions: 1") + &topic("waits", "partitions: 1");
+    ctx.apply(&topics)?;
+    ctx.wait_for_ready(KIND, "late", "True", SHORT_TIMEOUT)?;
+    ctx.wait_for_ready(KIND, "waits", "True", SHORT_TIMEOUT)?;
+    if ctx.env().is_testbed() {
+        check_deletion_waits(ctx)?;
     }
-    stage.kubectl(&["delete", "cluster.klamm.io", "demo", "--timeout=30s"])?;
-    let begun = Instant::now();
-    stage.kubectl(&["delete", KIND, "late", "--timeout=10s"])?;
-    stage.figure("released_s", begun.elapsed().as_secs_f64());
+    ctx.kubectl(&["delete", "cluster.klamm.io", "demo", "--timeout=30s"])?;
+    let started_at = Instant::now();
+    ctx.kubectl(&["delete", KIND, "late", "--timeout=10s"])?;
+    ctx.record("released_s", started_at.elapsed().as_secs_f64());
     Ok(())
 }
 
 /// Whose brokers do not answer at present is not let go: its policy says that its topic is to be deleted.
-fn waits_for_brokers(stage: &Stage<'_>) -> Result<()> {
-    stage.signal("demo-0", "STOP")?;
-    let waited = (|| {
-        stage.kubectl(&["delete", KIND, "waits", "--wait=false"])?;
-        std::thread::sleep(SOON);
-        let held = stage.get(KIND, "waits").context("it was let go, and its topic is there")?;
-        ensure!(held["metadata"]["deletionTimestamp"].is_string(), "it is not being deleted");
+fn check_deletion_waits(ctx: &TestContext<'_>) -> Result<()> {
+    ctx.signal("demo-0", "STOP")?;
+    let result = (|| {
+        ctx.kubectl(&["delete", KIND, "waits", "--wait=false"])?;
+        std::thread::sleep(SHORT_TIMEOUT);
+        let object = ctx.get(KIND, "waits").context("it was let go, and its topic is there")?;
+        ensure!(object["metadata"]["deletionTimestamp"].is_string(), "it is not being deleted");
         Ok(())
     })();
-    stage.signal("demo-0", "CONT")?;
-    waited?;
-    stage.kubectl(&["wait", "--for=delete", &format!("{KIND}/waits"), "--timeout=45s"])?;
-    ensure!(describe(stage, "waits")?.is_none(), "it was let go, and its topic is there");
+    ctx.signal("demo-0", "CONT")?;
+    result?;
+    ctx.kubectl(&["wait", "--for=delete", &format!("{KIND}/waits"), "--timeout=45s"])?;
+    ensure!(describe(ctx, "waits")?.is_none(), "it was let go, and its topic is there");
     Ok(())
 }

@@ -2,15 +2,15 @@
 
 /// The set.
 #[derive(Default)]
-pub(super) struct Bits {
+pub(super) struct BitSet {
     words: Vec<u64>,
     count: u64,
 }
 
-impl Bits {
+impl BitSet {
     /// Adds a number; whether it was new.
-    pub(super) fn add(&mut self, number: u64) -> bool {
-        let (word, bit) = place(number);
+    pub(super) fn insert(&mut self, number: u64) -> bool {
+        let (word, bit) = word_and_mask(number);
         if self.words.len() <= word {
             self.words.resize(word + 1, 0);
         }
@@ -26,31 +26,31 @@ impl Bits {
     }
 
     /// Those that `other` has not.
-    pub(super) fn without<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = u64> + 'a {
+    pub(super) fn difference<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = u64> + 'a {
         let other = other.words.iter().copied().chain(std::iter::repeat(0));
-        let left = self.words.iter().zip(other).map(|(own, other)| own & !other);
-        (0..).zip(left).flat_map(|(word, left)| {
-            (0..64).filter(move |bit| left >> bit & 1 == 1).map(move |bit| word * 64 + bit)
+        let remaining = self.words.iter().zip(other).map(|(word_bits, other)| word_bits & !other);
+        (0..).zip(remaining).flat_map(|(word, remaining)| {
+            (0..64).filter(move |bit| remaining >> bit & 1 == 1).map(move |bit| word * 64 + bit)
         })
     }
 }
 
-fn place(number: u64) -> (usize, u64) {
+fn word_and_mask(number: u64) -> (usize, u64) {
     (usize::try_from(number / 64).expect("records fit into memory"), 1 << (number % 64))
 }
 
 #[cfg(test)]
 mod tests {
-    use super::Bits;
+    use super::BitSet;
 
     #[test]
-    fn a_set_knows_what_another_has_not() {
-        let (mut one, mut two) = (Bits::default(), Bits::default());
-        assert!([0, 63, 64, 1000].map(|number| one.add(number)).iter().all(|is_new| *is_new));
-        assert!(!one.add(64));
-        assert!([64, 2000].map(|number| two.add(number)).iter().all(|is_new| *is_new));
-        assert_eq!(one.without(&two).collect::<Vec<_>>(), [0, 63, 1000]);
-        assert_eq!(two.without(&one).collect::<Vec<_>>(), [2000]);
-        assert_eq!(one.count(), 4);
+    fn difference_yields_elements_missing_from_the_other_set() {
+        let (mut a, mut b) = (BitSet::default(), BitSet::default());
+        assert!([0, 63, 64, 1000].map(|number| a.insert(number)).iter().all(|is_new| *is_new));
+        assert!(!a.insert(64));
+        assert!([64, 2000].map(|number| b.insert(number)).iter().all(|is_new| *is_new));
+        assert_eq!(a.difference(&b).collect::<Vec<_>>(), [0, 63, 1000]);
+        assert_eq!(b.difference(&a).collect::<Vec<_>>(), [2000]);
+        assert_eq!(a.count(), 4);
     }
 }

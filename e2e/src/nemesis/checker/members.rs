@@ -4,26 +4,26 @@
 
 use std::collections::BTreeMap;
 
-use super::Breach;
-use crate::history::Said;
+use super::Violation;
+use crate::history::HistoryEvent;
 
 /// What members did.
 #[derive(Default)]
-pub(super) struct Members {
-    done: Vec<(i64, usize, Done)>,
+pub(super) struct GroupHistory {
+    operations: Vec<(i64, usize, Operation)>,
     /// The offset after the last that was read of each partition.
-    reached: BTreeMap<i32, i64>,
+    positions: BTreeMap<i32, i64>,
     /// When a member was given the partition that it has, and where it is there.
-    given: BTreeMap<(usize, i32), i64>,
+    assigned_at: BTreeMap<(usize, i32), i64>,
 }
 
-enum Done {
+enum Operation {
     /// Read from one offset up to another, given the partition at a moment.
     Read {
         partition: i32,
         first: i64,
         next: i64,
-        given: i64,
+        assigned_at: i64,
     },
     Committed {
         partition: i32,
@@ -31,85 +31,101 @@ enum Done {
     },
 }
 
-impl Members {
-    pub(super) fn hear(&mut self, member: usize, said: &Said) {
-        match said {
-            Said::Assigned { at, partitions } => {
+impl GroupHistory {
+    pub(super) fn observe(&mut self, member: usize, event: &HistoryEvent) {
+        match event {
+            HistoryEvent::Assigned { at, partitions } => {
                 for partition in partitions {
-                    self.given.insert((member, *partition), *at);
+                    self.assigned_at.insert((member, *partition), *at);
                 }
             }
-            Said::Revoked { partitions } => {
+            HistoryEvent::Revoked { partitions } => {
                 for partition in partitions {
-                    self.given.remove(&(member, *partition));
+                    self.assigned_at.remove(&(member, *partition));
                 }
             }
-            Said::Read { at, partition, records } => {
+            HistoryEvent::Read { at, partition, records } => {
                 let (Some((first, _)), Some((last, _))) = (records.first(), records.last()) else {
                     return;
                 };
-                let reached = self.reached.entry(*partition).or_default();
-                *reached = (*reached).max(last + 1);
-                let given = self.given.get(&(member, *partition)).copied().unwrap_or(*at);
+                let position = self.positions.entry(*partition).or_default();
+                *position = (*position).max(last + 1);
+                let assigned_at =
+                    self.assigned_at.get(&(member, *partition)).copied().unwrap_or(*at);
                 let (partition, first, next) = (*partition, *first, last + 1);
-                self.done.push((*at, member, Done::Read { partition, first, next, given }));
+                self.operations.push((
+                    *at,
+                    member,
+                    Operation::Read { partition, first, next, assigned_at },
+                ));
             }
-            Said::Committed { at, partition, offset } => {
+            HistoryEvent::Committed { at, partition, offset } => {
                 let (partition, offset) = (*partition, *offset);
-                self.done.push((*at, member, Done::Committed { partition, offset }));
+                self.operations.push((*at, member, Operation::Committed { partition, offset }));
             }
             _ => {}
         }
     }
 
-    pub(super) fn reached(&self) -> BTreeMap<i32, i64> {
-        self.reached.clone()
+    pub(super) fn positions(&self) -> BTreeMap<i32, i64> {
+        self.positions.clone()
     }
 
-    pub(super) fn end(mut self) -> Vec<(Breach, String)> {
-        self.done.sort_by_key(|(at, ..)| *at);
-        let mut wrong = Vec::new();
+    pub(super) fn finish(mut self) -> Vec<(Violation, String)> {
+        self.operations.sort_by_key(|(at, ..)| *at);
+        let mut violations = Vec::new();
         // By partition: when it was committed, and the largest offset then.
         let mut committed: BTreeMap<i32, Vec<(i64, i64)>> = BTreeMap::new();
-        let mut reached: BTreeMap<i32, i64> = BTreeMap::new();
+        let mut position: BTreeMap<i32, i64> = BTreeMap::new();
         // By member and partition: since when, and the offset that comes next.
-        let mut stints: BTreeMap<(usize, i32), (i64, i64)> = BTreeMap::new();
-        for (at, member, done) in self.done {
-            match done {
-                Done::Committed { partition, offset } => {
+        let mut assignments: BTreeMap<(usize, i32), (i64, i64)> = BTreeMap::new();
+        for (at, member, operation) in self.operations {
+            match operation {
+                Operation::Committed { partition, offset } => {
                     let commits = committed.entry(partition).or_default();
-                    let largest = commits.last().map_or(offset, |(_, most)| offset.max(*most));
+                    let largest = commits.last().map_or(offset, |(_, max)| offset.max(*max));
                     commits.push((at, largest));
                 }
-                Done::Read { partition, first, next, given } => {
-                    let who = || format!("partition {partition}: member {member}");
-                    let reached = reached.entry(partition).or_default();
-                    match stints.get(&(member, partition)).filter(|(since, _)| *since == given) {
-                        Some((_, due)) if *due != first => {
-                            let breach =
-                                if first < *due { Breach::PollBack } else { Breach::PollSkip };
-                            wrong.push((breach, format!("{} was at {due}, got {first}", who())));
+                Operation::Read { partition, first, next, assigned_at } => {
+                    let subject = || format!("partition {partition}: member {member}");
+                    let position = position.entry(partition).or_default();
+                    match assignments
+                        .get(&(member, partition))
+                        .filter(|(since, _)| *since == assigned_at)
+                    {
+                        Some((_, expected)) if *expected != first => {
+                            let violation = if first < *expected {
+                                Violation::PollBack
+                            } else {
+                                Violation::PollSkip
+                            };
+                            violations.push((
+                                violation,
+                                format!("{} was at {expected}, got {first}", subject()),
+                            ));
                         }
                         Some(_) => {}
                         None => {
                             let commits = committed.get(&partition).map_or(&[][..], Vec::as_slice);
-                            let before = commits.iter().rfind(|(at, _)| *at < given);
-                            let due = before.map_or(0, |(_, offset)| *offset);
-                            if first < due {
-                                let text = format!("{} began at {first}, committed {due}", who());
-                                wrong.push((Breach::CommitBack, text));
+                            let before = commits.iter().rfind(|(at, _)| *at < assigned_at);
+                            let expected = before.map_or(0, |(_, offset)| *offset);
+                            if first < expected {
+                                let text =
+                                    format!("{} began at {first}, committed {expected}", subject());
+                                violations.push((Violation::CommitBack, text));
                             }
-                            if first > *reached {
-                                let text = format!("{} began at {first}, read {reached}", who());
-                                wrong.push((Breach::PollSkip, text));
+                            if first > *position {
+                                let text =
+                                    format!("{} began at {first}, read {position}", subject());
+                                violations.push((Violation::PollSkip, text));
                             }
                         }
                     }
-                    stints.insert((member, partition), (given, next));
-                    *reached = (*reached).max(next);
+                    assignments.insert((member, partition), (assigned_at, next));
+                    *position = (*position).max(next);
                 }
             }
         }
-        wrong
+        violations
     }
 }

@@ -13,17 +13,17 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::history::{Said, Value};
-use members::Members;
-use partition::Partition;
+use crate::history::{HistoryEvent, Value};
+use members::GroupHistory;
+use partition::PartitionHistory;
 
 /// How many breaches of a kind are told.
-const TOLD_MAX: usize = 5;
+const EXAMPLES_MAX: usize = 5;
 
 /// What must not be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Breach {
+pub enum Violation {
     /// Acknowledged or read, and not there in the end.
     Lost,
     /// There twice.
@@ -50,158 +50,177 @@ pub enum Breach {
 
 /// Who says a line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Speaker {
+pub enum ClientId {
     /// The producer of this number.
     Producer(u8),
     /// The producer of this number, all of whose records must be refused.
-    Refused(u8),
+    OversizedProducer(u8),
     /// A reader of all partitions, from their beginning.
     Reader(usize),
     /// The reader of everything in the end.
-    LastReader,
+    FinalReader,
     /// A member of the group.
     Member(usize),
 }
 
 /// What was counted, and what is wrong.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Verdict {
+pub struct CheckReport {
     /// Records that were acknowledged.
     pub acked: u64,
     /// Records that the client gave up on, or never heard of.
     pub unknown: u64,
     /// Records that were refused, as they must be.
     #[serde(default)]
-    pub refused: u64,
+    #[serde(rename = "refused")]
+    pub rejected: u64,
     /// Records that are there in the end.
-    pub there: u64,
+    #[serde(rename = "there")]
+    pub stored: u64,
     /// Records that readers and members read.
     pub read: u64,
     /// Commits that were taken.
     pub commits: u64,
     /// How often each breach was found.
-    pub breaches: BTreeMap<Breach, u64>,
+    #[serde(rename = "breaches")]
+    pub violations: BTreeMap<Violation, u64>,
     /// The first of each kind, told.
-    pub told: Vec<String>,
+    #[serde(rename = "told")]
+    pub examples: Vec<String>,
 }
 
 /// The judge.
 #[derive(Default)]
 pub struct Checker {
-    partitions: BTreeMap<i32, Partition>,
-    members: Members,
+    partitions: BTreeMap<i32, PartitionHistory>,
+    members: GroupHistory,
     /// The producers whose records must be refused.
-    refused: BTreeSet<u8>,
-    verdict: Verdict,
+    oversized_producers: BTreeSet<u8>,
+    report: CheckReport,
 }
 
 impl Checker {
     /// Who is going to speak: what must be refused is known before anybody reads.
-    pub fn admit(&mut self, speaker: Speaker) {
-        if let Speaker::Refused(producer) = speaker {
-            self.refused.insert(producer);
+    pub fn register(&mut self, client: ClientId) {
+        if let ClientId::OversizedProducer(producer) = client {
+            self.oversized_producers.insert(producer);
         }
     }
 
     /// Looks at a line.
-    pub fn hear(&mut self, speaker: Speaker, said: &Said) {
-        if let Said::Read { partition, records, .. } = said {
-            let must_not_be = |(_, value): &&(i64, Value)| self.refused.contains(&value.producer());
-            let wrong = records.iter().filter(must_not_be).map(|(offset, value)| {
+    pub fn observe(&mut self, client: ClientId, event: &HistoryEvent) {
+        if let HistoryEvent::Read { partition, records, .. } = event {
+            let is_oversized =
+                |(_, value): &&(i64, Value)| self.oversized_producers.contains(&value.producer());
+            let violations = records.iter().filter(is_oversized).map(|(offset, value)| {
                 let text = format!("partition {partition}, {offset}: {value:?} was read");
-                (Breach::Aborted, text)
+                (Violation::Aborted, text)
             });
-            let wrong = wrong.collect();
-            self.tell_all(wrong);
+            let violations = violations.collect();
+            self.report_all(violations);
         }
-        match (speaker, said) {
-            (Speaker::Producer(producer), Said::Acked { partition, number, offset, .. }) => {
-                self.verdict.acked += 1;
+        match (client, event) {
+            (
+                ClientId::Producer(producer),
+                HistoryEvent::Acked { partition, number, offset, .. },
+            ) => {
+                self.report.acked += 1;
                 let value = Value::new(producer, *partition, *number);
-                let wrong = self.partition(*partition).acked(value, *offset);
-                self.tell_all(wrong);
+                let violations = self.partition(*partition).on_ack(value, *offset);
+                self.report_all(violations);
             }
-            (Speaker::Refused(_), Said::Refused { .. }) => self.verdict.refused += 1,
-            (Speaker::Refused(producer), Said::Acked { partition, number, offset, .. }) => {
+            (ClientId::OversizedProducer(_), HistoryEvent::Refused { .. }) => {
+                self.report.rejected += 1
+            }
+            (
+                ClientId::OversizedProducer(producer),
+                HistoryEvent::Acked { partition, number, offset, .. },
+            ) => {
                 let value = Value::new(producer, *partition, *number);
                 let text = format!("partition {partition}, {offset}: {value:?} was acknowledged");
-                self.tell(Breach::Aborted, text);
+                self.report_violation(Violation::Aborted, text);
             }
-            (Speaker::Producer(producer), Said::Sent { next }) => {
+            (ClientId::Producer(producer), HistoryEvent::Sent { next }) => {
                 for (partition, next) in (0..).zip(next) {
-                    self.partition(partition).sent(producer, *next);
+                    self.partition(partition).on_sent(producer, *next);
                 }
             }
-            (Speaker::Reader(_) | Speaker::LastReader, Said::Read { partition, records, .. }) => {
-                self.verdict.read += records.len() as u64;
-                let wrong = self.partition(*partition).read(speaker, records);
-                self.tell_all(wrong);
+            (
+                ClientId::Reader(_) | ClientId::FinalReader,
+                HistoryEvent::Read { partition, records, .. },
+            ) => {
+                self.report.read += records.len() as u64;
+                let violations = self.partition(*partition).on_read(client, records);
+                self.report_all(violations);
             }
-            (Speaker::LastReader, Said::End { partition, offset }) => {
-                self.partition(*partition).ends_at(*offset);
+            (ClientId::FinalReader, HistoryEvent::End { partition, offset }) => {
+                self.partition(*partition).set_end_offset(*offset);
             }
-            (Speaker::Member(member), said) => {
-                if let Said::Read { partition, records, .. } = said {
-                    self.verdict.read += records.len() as u64;
-                    let wrong = self.partition(*partition).agree_with(records);
-                    self.tell_all(wrong);
+            (ClientId::Member(member), event) => {
+                if let HistoryEvent::Read { partition, records, .. } = event {
+                    self.report.read += records.len() as u64;
+                    let violations = self.partition(*partition).check_consistency(records);
+                    self.report_all(violations);
                 }
-                self.verdict.commits += u64::from(matches!(said, Said::Committed { .. }));
-                self.members.hear(member, said);
+                self.report.commits += u64::from(matches!(event, HistoryEvent::Committed { .. }));
+                self.members.observe(member, event);
             }
-            (_, Said::Loss { partition, detail }) => {
-                self.tell(Breach::Lost, format!("partition {partition}: a client says: {detail}"));
+            (_, HistoryEvent::Loss { partition, detail }) => {
+                self.report_violation(
+                    Violation::Lost,
+                    format!("partition {partition}: a client says: {detail}"),
+                );
             }
             _ => {}
         }
     }
 
     /// Something that only the run itself can see.
-    pub fn tell(&mut self, breach: Breach, detail: impl fmt::Display) {
-        let count = self.verdict.breaches.entry(breach).or_default();
+    pub fn report_violation(&mut self, violation: Violation, detail: impl fmt::Display) {
+        let count = self.report.violations.entry(violation).or_default();
         *count += 1;
-        if *count <= TOLD_MAX as u64 {
-            self.verdict.told.push(format!("{breach:?}: {detail}"));
+        if *count <= EXAMPLES_MAX as u64 {
+            self.report.examples.push(format!("{violation:?}: {detail}"));
         }
     }
 
     /// How many records were acknowledged so far.
     pub fn acked(&self) -> u64 {
-        self.verdict.acked
+        self.report.acked
     }
 
     /// Whether something is wrong already.
-    pub fn is_broken(&self) -> bool {
-        !self.verdict.breaches.is_empty()
+    pub fn has_violations(&self) -> bool {
+        !self.report.violations.is_empty()
     }
 
     /// How far the group has read each partition.
-    pub fn group_reached(&self) -> BTreeMap<i32, i64> {
-        self.members.reached()
+    pub fn group_positions(&self) -> BTreeMap<i32, i64> {
+        self.members.positions()
     }
 
     /// The end of the history. All that was there must have been read by the last reader.
-    pub fn end(mut self) -> Verdict {
+    pub fn finish(mut self) -> CheckReport {
         for (index, partition) in std::mem::take(&mut self.partitions) {
-            let ended = partition.end();
-            self.verdict.there += ended.there;
-            self.verdict.unknown += ended.unknown;
-            for (breach, detail) in ended.wrong {
-                self.tell(breach, format!("partition {index}: {detail}"));
+            let summary = partition.end();
+            self.report.stored += summary.stored;
+            self.report.unknown += summary.unknown;
+            for (violation, detail) in summary.violations {
+                self.report_violation(violation, format!("partition {index}: {detail}"));
             }
         }
-        let wrong = std::mem::take(&mut self.members).end();
-        self.tell_all(wrong);
-        self.verdict
+        let violations = std::mem::take(&mut self.members).finish();
+        self.report_all(violations);
+        self.report
     }
 
-    fn partition(&mut self, index: i32) -> &mut Partition {
-        self.partitions.entry(index).or_insert_with(|| Partition::new(index))
+    fn partition(&mut self, index: i32) -> &mut PartitionHistory {
+        self.partitions.entry(index).or_insert_with(|| PartitionHistory::new(index))
     }
 
-    fn tell_all(&mut self, wrong: Vec<(Breach, String)>) {
-        for (breach, detail) in wrong {
-            self.tell(breach, detail);
+    fn report_all(&mut self, violations: Vec<(Violation, String)>) {
+        for (violation, detail) in violations {
+            self.report_violation(violation, detail);
         }
     }
 }

@@ -2,27 +2,27 @@
 
 use std::collections::BTreeMap;
 
-use super::bits::Bits;
-use super::{Breach, Speaker};
+use super::bits::BitSet;
+use super::{ClientId, Violation};
 use crate::history::Value;
 
 /// What was said about a partition.
-pub(super) struct Partition {
+pub(super) struct PartitionHistory {
     index: i32,
     /// What is at each offset, plus one; 0 is not known.
     values: Vec<u64>,
-    producers: BTreeMap<u8, Lane>,
+    producers: BTreeMap<u8, ProducerHistory>,
     /// The offset that each reader must read next.
-    readers: BTreeMap<Speaker, i64>,
+    readers: BTreeMap<ClientId, i64>,
     /// Where the partition ends, if the last reader asked.
     end: Option<i64>,
 }
 
 /// What one producer sent here.
 #[derive(Default)]
-struct Lane {
-    acked: Bits,
-    there: Bits,
+struct ProducerHistory {
+    acked: BitSet,
+    stored: BitSet,
     /// The number after the largest that is there.
     next: u64,
     /// The number after the last that was sent, if the producer told.
@@ -30,139 +30,143 @@ struct Lane {
 }
 
 /// What a partition's history came to.
-pub(super) struct Ended {
+pub(super) struct PartitionSummary {
     /// Records that are there.
-    pub(super) there: u64,
+    pub(super) stored: u64,
     /// Records that were sent and not acknowledged.
     pub(super) unknown: u64,
     /// What is wrong.
-    pub(super) wrong: Vec<(Breach, String)>,
+    pub(super) violations: Vec<(Violation, String)>,
 }
 
-type Wrong = Vec<(Breach, String)>;
+type Violations = Vec<(Violation, String)>;
 
-impl Partition {
+impl PartitionHistory {
     pub(super) fn new(index: i32) -> Self {
         let (values, producers, readers) = (Vec::new(), BTreeMap::new(), BTreeMap::new());
         Self { index, values, producers, readers, end: None }
     }
 
     /// A record was acknowledged at `offset`.
-    pub(super) fn acked(&mut self, value: Value, offset: i64) -> Wrong {
-        let lane = self.producers.entry(value.producer()).or_default();
-        let is_new = lane.acked.add(value.number());
-        let mut wrong = self.agree_with(&[(offset, value)]);
+    pub(super) fn on_ack(&mut self, value: Value, offset: i64) -> Violations {
+        let history = self.producers.entry(value.producer()).or_default();
+        let is_new = history.acked.insert(value.number());
+        let mut violations = self.check_consistency(&[(offset, value)]);
         if !is_new {
             let number = value.number();
-            wrong.push((Breach::Duplicated, format!("{number} was acknowledged twice")));
+            violations.push((Violation::Duplicated, format!("{number} was acknowledged twice")));
         }
-        wrong
+        violations
     }
 
     /// A producer tells how many it sent.
-    pub(super) fn sent(&mut self, producer: u8, next: u64) {
+    pub(super) fn on_sent(&mut self, producer: u8, next: u64) {
         self.producers.entry(producer).or_default().sent = Some(next);
     }
 
     /// The last reader asked where the partition ends.
-    pub(super) fn ends_at(&mut self, offset: i64) {
+    pub(super) fn set_end_offset(&mut self, offset: i64) {
         self.end = Some(offset);
     }
 
     /// A reader read these, after what it read before.
-    pub(super) fn read(&mut self, reader: Speaker, records: &[(i64, Value)]) -> Wrong {
-        let mut wrong = self.agree_with(records);
+    pub(super) fn on_read(&mut self, reader: ClientId, records: &[(i64, Value)]) -> Violations {
+        let mut violations = self.check_consistency(records);
         let next = self.readers.entry(reader).or_default();
         for (offset, value) in records {
-            let breach = match offset.cmp(next) {
-                std::cmp::Ordering::Less => Some(Breach::PollBack),
+            let violation = match offset.cmp(next) {
+                std::cmp::Ordering::Less => Some(Violation::PollBack),
                 std::cmp::Ordering::Equal => None,
-                std::cmp::Ordering::Greater => Some(Breach::PollSkip),
+                std::cmp::Ordering::Greater => Some(Violation::PollSkip),
             };
-            if let Some(breach) = breach {
+            if let Some(violation) = violation {
                 let index = self.index;
-                wrong.push((
-                    breach,
+                violations.push((
+                    violation,
                     format!("partition {index}: {reader:?} was at {next}, got {offset}"),
                 ));
             }
             *next = offset + 1;
-            if reader == Speaker::LastReader {
-                wrong.extend(
-                    self.producers.entry(value.producer()).or_default().read(*offset, *value),
+            if reader == ClientId::FinalReader {
+                violations.extend(
+                    self.producers.entry(value.producer()).or_default().on_read(*offset, *value),
                 );
             }
         }
-        wrong
+        violations
     }
 
     /// What is said to be at offsets must be what was said before.
-    pub(super) fn agree_with(&mut self, records: &[(i64, Value)]) -> Wrong {
-        let mut wrong = Vec::new();
+    pub(super) fn check_consistency(&mut self, records: &[(i64, Value)]) -> Violations {
+        let mut violations = Vec::new();
         for (offset, value) in records {
             if value.partition() != self.index {
                 let index = self.index;
-                wrong.push((Breach::Invented, format!("partition {index}, {offset}: {value:?}")));
+                violations
+                    .push((Violation::Invented, format!("partition {index}, {offset}: {value:?}")));
             }
             // A client that knows of a duplicate may not know where the record is.
-            let Ok(at) = usize::try_from(*offset) else { continue };
-            if self.values.len() <= at {
-                self.values.resize(at + 1, 0);
+            let Ok(slot) = usize::try_from(*offset) else { continue };
+            if self.values.len() <= slot {
+                self.values.resize(slot + 1, 0);
             }
-            let known = &mut self.values[at];
+            let known = &mut self.values[slot];
             if *known == 0 {
                 *known = value.0 + 1;
             } else if *known != value.0 + 1 {
                 let (index, before) = (self.index, Value(*known - 1));
-                wrong.push((
-                    Breach::Inconsistent,
+                violations.push((
+                    Violation::Inconsistent,
                     format!("partition {index}, {offset}: {before:?}, then {value:?}"),
                 ));
             }
         }
-        wrong
+        violations
     }
 
-    pub(super) fn end(self) -> Ended {
-        let mut wrong = Vec::new();
-        let reached = self.readers.get(&Speaker::LastReader).copied().unwrap_or(0);
-        if self.end.is_none_or(|end| reached < end) {
+    pub(super) fn end(self) -> PartitionSummary {
+        let mut violations = Vec::new();
+        let position = self.readers.get(&ClientId::FinalReader).copied().unwrap_or(0);
+        if self.end.is_none_or(|end| position < end) {
             // Nobody knows what is there.
-            wrong.push((Breach::Stuck, format!("read to {reached} of {:?}", self.end)));
-            return Ended { there: 0, unknown: 0, wrong };
+            violations.push((Violation::Stuck, format!("read to {position} of {:?}", self.end)));
+            return PartitionSummary { stored: 0, unknown: 0, violations };
         }
         // Acknowledged or read beyond the end: it was there, and is not.
-        let beyond = usize::try_from(reached).unwrap_or(0);
+        let beyond = usize::try_from(position).unwrap_or(0);
         for (offset, value) in self.values.iter().enumerate().skip(beyond) {
             if *value != 0 {
                 let value = Value(value - 1);
-                wrong.push((Breach::Lost, format!("{value:?} at {offset}: it ends at {reached}")));
+                violations.push((
+                    Violation::Lost,
+                    format!("{value:?} at {offset}: it ends at {position}"),
+                ));
             }
         }
-        let (mut there, mut unknown) = (0, 0);
-        for (producer, lane) in &self.producers {
-            there += lane.there.count();
-            for number in lane.acked.without(&lane.there) {
-                wrong.push((Breach::Lost, format!("{number} of producer {producer}")));
+        let (mut stored, mut unknown) = (0, 0);
+        for (producer, history) in &self.producers {
+            stored += history.stored.count();
+            for number in history.acked.difference(&history.stored) {
+                violations.push((Violation::Lost, format!("{number} of producer {producer}")));
             }
-            let Some(sent) = lane.sent else { continue };
-            unknown += sent.saturating_sub(lane.acked.count());
-            if lane.next > sent {
-                let last = lane.next - 1;
-                wrong.push((Breach::Invented, format!("{last} of producer {producer}")));
+            let Some(sent) = history.sent else { continue };
+            unknown += sent.saturating_sub(history.acked.count());
+            if history.next > sent {
+                let last = history.next - 1;
+                violations.push((Violation::Invented, format!("{last} of producer {producer}")));
             }
         }
-        Ended { there, unknown, wrong }
+        PartitionSummary { stored, unknown, violations }
     }
 }
 
-impl Lane {
-    fn read(&mut self, offset: i64, value: Value) -> Option<(Breach, String)> {
+impl ProducerHistory {
+    fn on_read(&mut self, offset: i64, value: Value) -> Option<(Violation, String)> {
         let number = value.number();
-        let is_new = self.there.add(number);
-        let breach = match (is_new, number < self.next) {
-            (false, _) => Breach::Duplicated,
-            (true, true) => Breach::Reordered,
+        let is_new = self.stored.insert(number);
+        let violation = match (is_new, number < self.next) {
+            (false, _) => Violation::Duplicated,
+            (true, true) => Violation::Reordered,
             (true, false) => {
                 self.next = number + 1;
                 return None;
@@ -173,6 +177,6 @@ impl Lane {
         let detail = format!(
             "partition {partition}: {number} of producer {producer} at {offset}, after {after}"
         );
-        Some((breach, detail))
+        Some((violation, detail))
     }
 }

@@ -4,20 +4,20 @@ use crds::cluster::{Listener, ListenerType};
 use serde_json::{Value, json};
 
 use super::services::port;
-use super::{LISTENER_LABEL, Node, Of, merge};
+use super::{LISTENER_LABEL, Node, RenderContext, merge};
 
 const POD_LABEL: &str = "statefulset.kubernetes.io/pod-name";
 
-pub(super) fn render(of: &Of<'_>, listener: &Listener) -> Vec<Value> {
+pub(super) fn render(ctx: &RenderContext<'_>, listener: &Listener) -> Vec<Value> {
     let mut objects = Vec::new();
-    let brokers = of.nodes.iter().filter(|node| node.is_broker()).map(Some);
+    let brokers = ctx.nodes.iter().filter(|node| node.is_broker()).map(Some);
     for node in [None].into_iter().chain(brokers) {
         let id = node.map(|it| it.id);
-        let name = of.name(&listener.name) + &id.map(|id| format!("-{id}")).unwrap_or_default();
+        let name = ctx.name(&listener.name) + &id.map(|id| format!("-{id}")).unwrap_or_default();
         let mut add = |api_version, kind, annotations: Value, spec: Value| {
             let metadata =
                 json!({ "labels": { LISTENER_LABEL: listener.name }, "annotations": annotations });
-            objects.push(of.object(
+            objects.push(ctx.object(
                 api_version,
                 kind,
                 &name,
@@ -26,21 +26,26 @@ pub(super) fn render(of: &Of<'_>, listener: &Listener) -> Vec<Value> {
         };
         let annotations = json!(listener.annotations_of(id));
         if !listener.type_.is_routed() {
-            add("v1", "Service", annotations, service(of, listener, node));
+            add("v1", "Service", annotations, service(ctx, listener, node));
             continue;
         }
-        add("v1", "Service", json!({}), service(of, listener, node));
+        add("v1", "Service", json!({}), service(ctx, listener, node));
         let Some(host) = id.map_or(listener.bootstrap_host.clone(), |id| listener.host_of(id))
         else {
             continue;
         };
         if listener.type_ == ListenerType::Ingress {
-            let mut all = json!({
+            let mut ingress_annotations = json!({
                 "nginx.ingress.kubernetes.io/ssl-passthrough": "true",
                 "haproxy.org/ssl-passthrough": "true",
             });
-            merge(&mut all, annotations);
-            add("networking.k8s.io/v1", "Ingress", all, ingress(listener, &host, &name));
+            merge(&mut ingress_annotations, annotations);
+            add(
+                "networking.k8s.io/v1",
+                "Ingress",
+                ingress_annotations,
+                ingress(listener, &host, &name),
+            );
         } else {
             let spec = json!({
                 "parentRefs": listener.parent_refs,
@@ -53,7 +58,7 @@ pub(super) fn render(of: &Of<'_>, listener: &Listener) -> Vec<Value> {
     objects
 }
 
-fn service(of: &Of<'_>, listener: &Listener, node: Option<&Node>) -> Value {
+fn service(ctx: &RenderContext<'_>, listener: &Listener, node: Option<&Node>) -> Value {
     let type_ = match listener.type_ {
         ListenerType::LoadBalancer => "LoadBalancer",
         ListenerType::NodePort => "NodePort",
@@ -61,13 +66,13 @@ fn service(of: &Of<'_>, listener: &Listener, node: Option<&Node>) -> Value {
     };
     let mut spec = json!({
         "type": type_,
-        "selector": of.selector(),
+        "selector": ctx.selector(),
         // A broker that is not ready can still redirect its clients.
         "publishNotReadyAddresses": node.is_some(),
         "ports": [port(&listener.name, listener.port)],
     });
     if let Some(node) = node {
-        spec["selector"][POD_LABEL] = json!(node.pod(of.cluster_name()));
+        spec["selector"][POD_LABEL] = json!(node.pod(ctx.cluster_name()));
     }
     if let Some(node_port) = listener.node_port_of(node.map(|it| it.id)) {
         spec["ports"][0]["nodePort"] = json!(node_port);

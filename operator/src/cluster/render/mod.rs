@@ -41,15 +41,18 @@ mod settings;
 mod stateful_set;
 
 pub(crate) use node_addresses::{ADDRESS_TYPES_ANNOTATION, address_annotation};
-pub use nodes::{Node, give_votes, nodes, pod_of};
+pub use nodes::{Node, assign_voters, nodes, pod_name};
 pub(crate) use overrides::{claim_metadata, template_conflict};
-pub use settings::{are_replicated, as_declared, fenced, live, replicate, storage_limit};
+pub use settings::{
+    dynamic_config, fenced_broker, has_replication_defaults, storage_limit, supports_replication,
+    translate_bucket_message,
+};
 
 #[cfg(test)]
 mod tests;
 
 /// Longest name of a Cluster: what is made of it has to be a name in DNS, and a label.
-pub const NAME_MAX: usize = crds::admission::CLUSTER_NAME_MAX;
+pub const MAX_NAME_LEN: usize = crds::admission::CLUSTER_NAME_MAX;
 /// Which Cluster an object belongs to.
 pub const CLUSTER_LABEL: &str = "klamm.io/cluster";
 /// Which pool.
@@ -73,7 +76,7 @@ pub const FENCED: &str = "klamm.fenced";
 /// left.
 pub const POOL_ANNOTATION: &str = "klamm.io/pool";
 /// On a StatefulSet that hibernates: how many nodes it had.
-pub const ASLEEP_ANNOTATION: &str = "klamm.io/asleep";
+pub const HIBERNATED_ANNOTATION: &str = "klamm.io/asleep";
 /// What an object was made from, as a hash: one that differs is made anew, also where a field went.
 pub const RENDERED_ANNOTATION: &str = "klamm.io/rendered";
 /// On a StatefulSet: the operator's image pull Secrets when the Cluster was created, separated by commas.
@@ -93,7 +96,7 @@ pub const HTTP_PORT: u16 = 9644;
 
 /// What rendering needs besides the Cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Known {
+pub struct RenderInputs {
     /// The cluster's id: that of the volumes that are there, else one for ever of this resource.
     pub cluster_id: String,
     /// Whether it was formed.
@@ -102,19 +105,19 @@ pub struct Known {
     pub image: String,
     /// Where a broker is reached from outside through a listener: host and port. The host of a node is the pod's to
     /// know.
-    pub outside: BTreeMap<(String, i32), (Option<String>, u16)>,
+    pub external_addresses: BTreeMap<(String, i32), (Option<String>, u16)>,
     /// The volume claim templates of StatefulSets that are there already, by name: they never change.
-    pub claims: BTreeMap<String, Value>,
+    pub claim_templates: BTreeMap<String, Value>,
     /// How large the volume of each pod is, of those that are there.
     pub capacities: BTreeMap<String, Quantity>,
     /// What stands in the way of pods for now: then there are Services and policies only.
-    pub obstacle: Option<String>,
+    pub blocked: Option<String>,
     /// The namespace of the operator, whose pods may connect as brokers do.
     pub operator_namespace: String,
     /// Whether this is OpenShift, which chooses under which user and group pods run.
     pub is_openshift: bool,
     /// Whether one or two brokers are to be left, and there were no more before: others only change places with them.
-    pub are_few: bool,
+    pub is_small_cluster: bool,
     /// The client listeners in the current pod template.
     pub deployed_listeners: Vec<String>,
     /// The image pull Secrets of pods whose template names none.
@@ -125,42 +128,42 @@ pub struct Known {
 
 /// What Kubernetes shall hold for `cluster`, in the order in which it is written. What needs an address that is not
 /// known yet ([`Known::outside`]) is left out, and said: brokers would tell clients the wrong one.
-pub fn render(cluster: &Cluster, known: &Known) -> Rendered {
-    let of = Of { cluster, known, nodes: nodes(&cluster.spec) };
-    let mut objects = services::render(&of);
-    objects.extend(policies::render(&of));
-    let missing = services::missing_addresses(&of);
+pub fn render(cluster: &Cluster, inputs: &RenderInputs) -> Rendered {
+    let ctx = RenderContext { cluster, inputs, nodes: nodes(&cluster.spec) };
+    let mut objects = services::render(&ctx);
+    objects.extend(policies::render(&ctx));
+    let pending_listeners = services::missing_addresses(&ctx);
     // A new listener can be left out until it has its addresses, unless it may be meant to replace another.
-    let mut addressed = cluster.clone();
-    addressed.spec.listeners.retain(|it| !missing.contains(&it.name));
-    let is_kept = |name: &String| addressed.spec.listeners.iter().any(|it| it.name == *name);
+    let mut deployable = cluster.clone();
+    deployable.spec.listeners.retain(|it| !pending_listeners.contains(&it.name));
+    let is_retained = |name: &String| deployable.spec.listeners.iter().any(|it| it.name == *name);
     let can_defer =
-        !known.deployed_listeners.is_empty() && known.deployed_listeners.iter().all(is_kept);
-    let is_whole = (missing.is_empty() || can_defer) && known.obstacle.is_none();
-    if is_whole {
-        let of = Of { cluster: &addressed, ..of };
-        let settings = settings::files(&of);
-        objects.push(of.object(
+        !inputs.deployed_listeners.is_empty() && inputs.deployed_listeners.iter().all(is_retained);
+    let is_complete = (pending_listeners.is_empty() || can_defer) && inputs.blocked.is_none();
+    if is_complete {
+        let ctx = RenderContext { cluster: &deployable, ..ctx };
+        let settings = settings::properties_files(&ctx);
+        objects.push(ctx.object(
             "v1",
             "ConfigMap",
-            &of.name("brokers"),
+            &ctx.name("brokers"),
             json!({ "data": settings }),
         ));
-        objects.extend(stateful_set::render(&of));
+        objects.extend(stateful_set::render(&ctx));
     }
-    objects.iter_mut().for_each(sign);
-    Rendered { objects, missing, is_whole }
+    objects.iter_mut().for_each(annotate_hash);
+    Rendered { objects, pending_listeners, is_complete }
 }
 
 /// Notes on an object what it was made from. The claims of a StatefulSet never change, but for what the API server
 /// writes into them.
-fn sign(object: &mut Value) {
-    let mut signed = object.clone();
-    if let Some(spec) = signed["spec"].as_object_mut() {
+fn annotate_hash(object: &mut Value) {
+    let mut hashed = object.clone();
+    if let Some(spec) = hashed["spec"].as_object_mut() {
         spec.remove("volumeClaimTemplates");
     }
     let mut hash = fnv::Fnv::default();
-    hash.write(signed.to_string().as_bytes());
+    hash.write(hashed.to_string().as_bytes());
     merge(
         object,
         json!({ "metadata": { "annotations": { RENDERED_ANNOTATION: hash.to_string() } } }),
@@ -173,21 +176,21 @@ pub struct Rendered {
     /// The objects, each with `apiVersion`, `kind`, name, namespace, labels and owner.
     pub objects: Vec<Value>,
     /// Listeners whose address outside is not known yet, for people.
-    pub missing: Vec<String>,
+    pub pending_listeners: Vec<String>,
     /// Whether nothing was left out.
-    pub is_whole: bool,
+    pub is_complete: bool,
 }
 
 /// A Cluster that is being rendered.
-struct Of<'a> {
+struct RenderContext<'a> {
     cluster: &'a Cluster,
-    known: &'a Known,
+    inputs: &'a RenderInputs,
     nodes: Vec<Node>,
 }
 
-impl Of<'_> {
+impl RenderContext<'_> {
     fn has_internal_tls(&self) -> bool {
-        self.known.tls.as_ref().is_some_and(|it| it.has_internal_tls())
+        self.inputs.tls.as_ref().is_some_and(|it| it.has_internal_tls())
     }
 
     fn cluster_name(&self) -> &str {
@@ -199,8 +202,8 @@ impl Of<'_> {
     }
 
     /// The name of something of the Cluster.
-    fn name(&self, what: &str) -> String {
-        format!("{}-{what}", self.cluster_name())
+    fn name(&self, suffix: &str) -> String {
+        format!("{}-{suffix}", self.cluster_name())
     }
 
     /// The labels by which its pods are found; they never change.

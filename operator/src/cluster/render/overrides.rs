@@ -79,13 +79,13 @@ pub(crate) fn template_conflict(spec: &ClusterSpec) -> Option<String> {
 
 /// The user's labels and annotations for volume claims, without the labels by which the operator finds them.
 pub(crate) fn claim_metadata(spec: &ClusterSpec) -> Value {
-    let is_own = |key: &str| {
+    let is_reserved = |key: &str| {
         let standard = key.strip_prefix("app.kubernetes.io/");
         key.starts_with("klamm.io/")
             || matches!(standard, Some("name" | "instance" | "component" | "managed-by"))
     };
     let mut metadata = json!({});
-    for (key, value) in spec.storage.labels.iter().filter(|(key, _)| !is_own(key)) {
+    for (key, value) in spec.storage.labels.iter().filter(|(key, _)| !is_reserved(key)) {
         metadata["labels"][key] = json!(value);
     }
     for (key, value) in &spec.storage.annotations {

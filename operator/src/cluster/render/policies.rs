@@ -4,31 +4,31 @@ use crds::registry::REGISTRY_PORT;
 use serde_json::{Value, json};
 
 use super::settings::listeners;
-use super::{HTTP_PORT, INTERNAL_PORT, Of};
+use super::{HTTP_PORT, INTERNAL_PORT, RenderContext};
 
 /// The label by which Kubernetes tells a namespace's name.
 const NAMESPACE_LABEL: &str = "kubernetes.io/metadata.name";
 
-pub(super) fn render(of: &Of<'_>) -> Vec<Value> {
+pub(super) fn render(ctx: &RenderContext<'_>) -> Vec<Value> {
     let mut objects = Vec::new();
-    if of.cluster.spec.disruption.pdb {
-        objects.push(of.object(
+    if ctx.cluster.spec.disruption.pdb {
+        objects.push(ctx.object(
             "policy/v1",
             "PodDisruptionBudget",
-            of.cluster_name(),
+            ctx.cluster_name(),
             json!({ "spec": {
                 "maxUnavailable": 1,
                 "unhealthyPodEvictionPolicy": "IfHealthyBudget",
-                "selector": { "matchLabels": of.selector() },
+                "selector": { "matchLabels": ctx.selector() },
             }}),
         ));
     }
-    if of.cluster.spec.network_policy.as_ref().is_none_or(|it| it.enabled != Some(false)) {
-        objects.push(of.object(
+    if ctx.cluster.spec.network_policy.as_ref().is_none_or(|it| it.enabled != Some(false)) {
+        objects.push(ctx.object(
             "networking.k8s.io/v1",
             "NetworkPolicy",
-            of.cluster_name(),
-            connections(of),
+            ctx.cluster_name(),
+            network_policy(ctx),
         ));
     }
     objects
@@ -36,37 +36,38 @@ pub(super) fn render(of: &Of<'_>) -> Vec<Value> {
 
 /// Listeners and metrics are open to their peers, or else to all. The internal port is for brokers and the operator.
 /// `forward` binds the loopback interface and needs no rule.
-fn connections(of: &Of<'_>) -> Value {
+fn network_policy(ctx: &RenderContext<'_>) -> Value {
     let port = |port: i32| json!({ "protocol": "TCP", "port": port });
     let operator = json!({
-        "namespaceSelector": { "matchLabels": { NAMESPACE_LABEL: of.known.operator_namespace } },
+        "namespaceSelector": { "matchLabels": { NAMESPACE_LABEL: ctx.inputs.operator_namespace } },
         "podSelector": { "matchLabels": {
             "app.kubernetes.io/name": "klamm",
             "app.kubernetes.io/component": "operator",
         }},
     });
-    let brokers = json!({ "podSelector": { "matchLabels": of.selector() } });
-    let mut metrics = of.cluster.spec.network_policy.clone().unwrap_or_default().metrics_peers;
+    let brokers = json!({ "podSelector": { "matchLabels": ctx.selector() } });
+    let mut metrics = ctx.cluster.spec.network_policy.clone().unwrap_or_default().metrics_peers;
     if !metrics.is_empty() {
         // The operator reads `/security`.
         metrics.push(operator.clone());
     }
-    let own =
+    let builtin =
         [(i32::from(HTTP_PORT), metrics), (i32::from(INTERNAL_PORT), vec![brokers, operator])];
-    let all = listeners(of).into_iter().map(|it| (it.port, it.network_policy_peers)).chain(own);
-    let all = all.chain(
-        of.cluster.spec.registry_listener().map(|it| (REGISTRY_PORT, it.network_policy_peers)),
+    let ports =
+        listeners(ctx).into_iter().map(|it| (it.port, it.network_policy_peers)).chain(builtin);
+    let ports = ports.chain(
+        ctx.cluster.spec.registry_listener().map(|it| (REGISTRY_PORT, it.network_policy_peers)),
     );
-    let (open, limited): (Vec<_>, Vec<_>) = all.partition(|(_, peers)| peers.is_empty());
+    let (open, restricted): (Vec<_>, Vec<_>) = ports.partition(|(_, peers)| peers.is_empty());
     let open: Vec<Value> = open.into_iter().map(|(number, _)| port(number)).collect();
     // A rule without ports would open all of them.
     let open = (!open.is_empty()).then(|| json!({ "ports": open }));
-    let limited = limited
+    let restricted = restricted
         .into_iter()
         .map(|(number, peers)| json!({ "ports": [port(number)], "from": peers }));
     json!({ "spec": {
-        "podSelector": { "matchLabels": of.selector() },
+        "podSelector": { "matchLabels": ctx.selector() },
         "policyTypes": ["Ingress"],
-        "ingress": open.into_iter().chain(limited).collect::<Vec<_>>(),
+        "ingress": open.into_iter().chain(restricted).collect::<Vec<_>>(),
     }})
 }

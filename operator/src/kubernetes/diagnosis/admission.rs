@@ -4,9 +4,9 @@ use crds::Cluster;
 use kube::api::{Api, DynamicObject, PostParams};
 use serde_json::{Value, json};
 
-use crate::kubernetes::cache::Watched;
-use crate::kubernetes::subset::millis;
-use crate::kubernetes::{Kubernetes, PlatformError, RunningNode, node_addresses, pod_of, watch};
+use crate::kubernetes::cache::WatchedKind;
+use crate::kubernetes::subset::milli_value;
+use crate::kubernetes::{Kubernetes, PlatformError, RunningNode, node_addresses, pod_ref, watch};
 
 impl Kubernetes {
     /// Why the replacement of a node's pod would be rejected, if so.
@@ -15,9 +15,9 @@ impl Kubernetes {
         cluster: &Cluster,
         node: &RunningNode,
     ) -> Result<Option<String>, PlatformError> {
-        let sets = self.cache.borrow().sets_of(cluster);
-        let set = sets.iter().find(|it| it["metadata"]["name"] == node.set());
-        let running = self.cache.borrow().object(&pod_of(cluster, node));
+        let sets = self.cache.borrow().stateful_sets(cluster);
+        let set = sets.iter().find(|it| it["metadata"]["name"] == node.stateful_set());
+        let running = self.cache.borrow().object(&pod_ref(cluster, node));
         let Some((set, running)) = set.zip(running) else { return Ok(None) };
         if node.is_broker {
             node_addresses::check(&self.writer, cluster, &running).await?;
@@ -28,9 +28,9 @@ impl Kubernetes {
         let api: Api<DynamicObject> = Api::namespaced_with(
             self.writer.client().clone(),
             namespace,
-            &watch::resource(Watched::Pod),
+            &watch::api_resource(WatchedKind::Pod),
         );
-        let _turn = self.writer.turn_to_write().await?;
+        let _permit = self.writer.write_permit().await?;
         match api.create(&PostParams { dry_run: true, field_manager: None }, &pod).await {
             Ok(_) => Ok(None),
             // The name is checked last, after admission.
@@ -73,7 +73,9 @@ fn fits_quota(message: &str, running: &Value) -> Option<bool> {
     for entry in requested.split(',') {
         let (resource, _) = entry.split_once('=')?;
         let amount = |list: &str| {
-            millis(list.split(',').find_map(|it| it.strip_prefix(resource)?.strip_prefix('='))?)
+            milli_value(
+                list.split(',').find_map(|it| it.strip_prefix(resource)?.strip_prefix('='))?,
+            )
         };
         if amount(used)? - usage(running, resource) + amount(requested)? > amount(limited)? {
             return Some(false);
@@ -89,18 +91,18 @@ fn usage(pod: &Value, resource: &str) -> i128 {
         Some((kind @ ("limits" | "requests"), name)) => (kind, name),
         _ => ("requests", resource),
     };
-    let of = |container: &Value| {
-        container["resources"][kind][name].as_str().and_then(millis).unwrap_or(0)
+    let container_usage = |container: &Value| {
+        container["resources"][kind][name].as_str().and_then(milli_value).unwrap_or(0)
     };
     let containers = |key: &str| pod["spec"][key].as_array().into_iter().flatten();
     let (mut sidecars, mut init_peak) = (0, 0);
     for container in containers("initContainers") {
-        init_peak = (sidecars + of(container)).max(init_peak);
+        init_peak = (sidecars + container_usage(container)).max(init_peak);
         if container["restartPolicy"] == "Always" {
-            sidecars += of(container);
+            sidecars += container_usage(container);
         }
     }
-    (sidecars + containers("containers").map(of).sum::<i128>()).max(init_peak)
+    (sidecars + containers("containers").map(container_usage).sum::<i128>()).max(init_peak)
 }
 
 #[cfg(test)]

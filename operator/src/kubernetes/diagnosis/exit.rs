@@ -3,11 +3,11 @@
 use crate::platform::BrokerFailure;
 
 /// How a broker reports why it exits.
-const ERROR: &str = "error: ";
+const ERROR_PREFIX: &str = "error: ";
 /// The broker's data directory, which errors about the volume name.
 const DATA_DIR: &str = "/data/klamm";
 /// Parts of errors that neither a setting nor the volume's permissions cause.
-const NOT_A_SETTING: [&str; 6] = [
+const NON_CONFIG_ERRORS: [&str; 6] = [
     DATA_DIR,
     "cannot open the logs",
     "cannot persist",
@@ -19,7 +19,7 @@ const NOT_A_SETTING: [&str; 6] = [
 /// The failure, and its priority among those of other pods.
 pub(in crate::kubernetes) fn classify(pod: &str, log: &str) -> (u8, BrokerFailure) {
     // A hint may follow the error.
-    let Some(error) = log.lines().rev().find_map(|line| line.strip_prefix(ERROR)) else {
+    let Some(error) = log.lines().rev().find_map(|line| line.strip_prefix(ERROR_PREFIX)) else {
         let last = log.lines().last().unwrap_or_default();
         return (3, BrokerFailure::Down(format!("{pod} is crash-looping: {last}")));
     };
@@ -40,7 +40,7 @@ pub(in crate::kubernetes) fn classify(pod: &str, log: &str) -> (u8, BrokerFailur
         Some(hint) if cause.contains(DATA_DIR) => {
             (4, BrokerFailure::VolumeUnavailable(format!("{pod}: {cause}; hint: {hint}")))
         }
-        _ if NOT_A_SETTING.iter().any(|part| cause.contains(part)) => {
+        _ if NON_CONFIG_ERRORS.iter().any(|part| cause.contains(part)) => {
             (3, BrokerFailure::Down(format!("{pod} is crash-looping: {error}")))
         }
         _ => (4, BrokerFailure::InvalidConfig(format!("{pod}: {error}"))),
@@ -52,7 +52,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_refused_setting_is_blamed_on_the_configuration() {
+    fn only_a_rejected_setting_is_classified_as_invalid_config() {
         let failure = |log: &str| format!("{:?}", classify("demo-0", log).1);
         let denied = failure(
             "error: cannot use /data/klamm: Permission denied (os error 13)\n\

@@ -8,7 +8,7 @@ use crds::{Cluster, Key, Kind};
 use kube::api::{Api, ApiResource, DynamicObject, GroupVersionKind, ListParams};
 use serde_json::{Value, json};
 
-use super::{BrokerFailure, Kubernetes, Running, RunningNode, pod_of};
+use super::{BrokerFailure, Kubernetes, RunningBrokers, RunningNode, pod_ref};
 use crate::platform::Platform as _;
 
 mod admission;
@@ -32,19 +32,19 @@ impl Kubernetes {
     pub(super) async fn find_cause(
         &self,
         cluster: &Cluster,
-        running: &Running,
+        running: &RunningBrokers,
     ) -> Option<BrokerFailure> {
         let (key, now) =
             (crds::resource::key(Kind::Cluster, &cluster.metadata), self.world.clock.tick());
-        let known = self.diagnoses.0.borrow_mut().remove(&key);
+        let previous = self.diagnoses.0.borrow_mut().remove(&key);
         let stopped = running
             .nodes
             .iter()
-            .filter(|it| !it.is_running && !it.is_going && !cluster.spec.hibernated);
+            .filter(|it| !it.is_running && !it.is_terminating && !cluster.spec.hibernated);
         let node = stopped.min_by_key(|it| it.uid.is_some())?;
         let pod = (node.pod.clone(), node.uid.clone());
-        let diagnosis = match known.filter(|it| it.pod == pod) {
-            Some(known) if now < known.due => known,
+        let diagnosis = match previous.filter(|it| it.pod == pod) {
+            Some(previous) if now < previous.due => previous,
             Some(_) => {
                 Diagnosis { pod, due: now + INTERVAL, cause: self.read_cause(cluster, node).await }
             }
@@ -63,7 +63,7 @@ impl Kubernetes {
             self.cache.borrow().object(&json!({ "kind": kind, "metadata": metadata }))
         };
         if node.uid.is_none() {
-            let set = cached("StatefulSet", node.set())?;
+            let set = cached("StatefulSet", node.stateful_set())?;
             let (reason, message) = self
                 .latest_event(
                     &set,
@@ -85,18 +85,18 @@ impl Kubernetes {
                 )
                 .await?;
             let message = format!("claim {name}: {message}");
-            let is_lasting =
+            let is_permanent =
                 reason == "FailedBinding" || message.contains("storageclass.storage.k8s.io");
-            return Some(if is_lasting {
+            return Some(if is_permanent {
                 BrokerFailure::VolumeUnavailable(message)
             } else {
                 BrokerFailure::Starting(message)
             });
         }
-        node.machine.as_ref()?;
+        node.kube_node.as_ref()?;
         let reasons =
             ["FailedMount", "FailedAttachVolume", "FailedCreatePodSandBox", "Pulling", "Started"];
-        let (reason, message) = self.latest_event(&pod_of(cluster, node), &reasons, "").await?;
+        let (reason, message) = self.latest_event(&pod_ref(cluster, node), &reasons, "").await?;
         (reason != "Started").then(|| BrokerFailure::Starting(format!("{}: {message}", node.pod)))
     }
 
@@ -116,7 +116,7 @@ impl Kubernetes {
         );
         let selector =
             ListParams::default().fields(&format!("involvedObject.uid={}", meta["uid"].as_str()?));
-        let _turn = self.writer.turn().await;
+        let _permit = self.writer.permit().await;
         let events = api
             .list(&selector)
             .await

@@ -10,13 +10,13 @@ use client::ClusterOptions;
 use crds::{Cluster, Key, Kind};
 use serde_json::Value;
 
-use super::cache::{Cache, Watched, is_ready};
-use super::{Kubernetes, REQUEST_TIMEOUT, RETRY_FOR, pods};
+use super::cache::{Cache, WatchedKind, is_ready};
+use super::{Kubernetes, REQUEST_TIMEOUT, RETRY_TIMEOUT, pods};
 use crate::cluster::render::{self, HTTP_PORT, INTERNAL_TLS_ANNOTATION};
 use crate::kafka::AdminError;
-use crate::platform::{Platform as _, Working};
+use crate::platform::{Platform as _, PlatformFuture};
 use crate::security::{
-    Active, BrokerReport, Deployment, ReportError, Reports, Secret, SecurityPlatform,
+    ActiveSecurity, BrokerReport, Deployment, ReportError, Reports, Secret, SecurityPlatform,
 };
 
 mod secrets;
@@ -30,7 +30,7 @@ const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 pub(super) struct Security {
     secrets: secrets::Secrets,
     /// With the uid of the Cluster that each is for.
-    active: RefCell<BTreeMap<Key, (Option<String>, Active)>>,
+    active: RefCell<BTreeMap<Key, (Option<String>, ActiveSecurity)>>,
     ledger_lock: tokio::sync::Mutex<()>,
 }
 
@@ -49,16 +49,16 @@ impl Security {
     }
 
     /// Pods are never rendered without knowing the stored state: that could turn TLS off.
-    pub(super) fn active(&self, cluster: &Cluster) -> Active {
+    pub(super) fn active(&self, cluster: &Cluster) -> ActiveSecurity {
         let key = crds::resource::key(Kind::Cluster, &cluster.metadata);
         match self.active.borrow().get(&key) {
             Some((uid, active))
                 if *uid == cluster.metadata.uid
-                    && (active.tls.is_some() || !cluster.spec.wants_security()) =>
+                    && (active.tls.is_some() || !cluster.spec.requires_security()) =>
             {
                 active.clone()
             }
-            _ => Active {
+            _ => ActiveSecurity {
                 tls: None,
                 blocked: Some("waiting for the brokers' certificates".to_owned()),
             },
@@ -95,7 +95,7 @@ impl SecurityPlatform for Kubernetes {
         &'a self,
         namespace: &'a str,
         name: &'a str,
-    ) -> Working<'a, Option<Rc<Secret>>> {
+    ) -> PlatformFuture<'a, Option<Rc<Secret>>> {
         Box::pin(self.security.secrets.read(&self.writer, namespace, name, self.world.clock.tick()))
     }
 
@@ -103,7 +103,11 @@ impl SecurityPlatform for Kubernetes {
         self.security.secrets.forget(namespace, name);
     }
 
-    fn write_secret<'a>(&'a self, secret: Secret, previous: Option<&'a Secret>) -> Working<'a, ()> {
+    fn write_secret<'a>(
+        &'a self,
+        secret: Secret,
+        previous: Option<&'a Secret>,
+    ) -> PlatformFuture<'a, ()> {
         Box::pin(async move {
             self.security
                 .secrets
@@ -119,61 +123,66 @@ impl SecurityPlatform for Kubernetes {
     fn deployment(&self, cluster: &Cluster) -> Deployment {
         let key = crds::resource::key(Kind::Cluster, &cluster.metadata);
         let cache = self.cache.borrow();
-        let (sets, pods) = (cache.sets_of(cluster), cache.of_cluster(Watched::Pod, &key));
+        let (sets, pods) =
+            (cache.stateful_sets(cluster), cache.cluster_objects(WatchedKind::Pod, &key));
         let mut templates =
             sets.iter().map(|set| &set["spec"]["template"]).chain(pods.iter().map(Rc::as_ref));
         let has_run = cluster.status.as_ref().is_some_and(|it| it.cluster_id.is_some());
-        let nothing_runs = pods::nothing_runs(&key, &cache);
+        let has_no_workload = pods::has_no_workload(&key, &cache);
         let image = cluster.spec.image.clone().or_else(|| pods::image(cluster, &cache));
         let image = image.as_ref().unwrap_or(&self.image);
         let server_name = format!("{}-brokers.{}.svc", key.name, key.namespace);
         Deployment {
-            default_tls: (nothing_runs && !has_run).then_some(true),
+            default_tls: (has_no_workload && !has_run).then_some(true),
             has_internal_tls: templates
                 .any(|it| it["metadata"]["annotations"][INTERNAL_TLS_ANNOTATION] == "true"),
-            starts_together: nothing_runs
+            starts_together: has_no_workload
                 || (cluster.spec.hibernated && pods.is_empty())
                 || !(has_run || pods.iter().any(|pod| pods::is_running(pod))),
             changes_image: pods
                 .iter()
-                .any(|pod| pods::broker_of(&pod["spec"]["containers"])["image"] != *image),
+                .any(|pod| pods::broker_container(&pod["spec"]["containers"])["image"] != *image),
             // One wildcard covers brokers that are added later.
             internal_names: [format!("*.{server_name}"), server_name.clone()].into(),
-            listener_names: listener_names(&pods::as_it_may_be(cluster, &cache), &key, &cache),
+            listener_names: listener_names(&pods::effective_cluster(cluster, &cache), &key, &cache),
             server_name,
         }
     }
 
-    fn reports<'a>(&'a self, cluster: &'a Cluster) -> Working<'a, Reports> {
+    fn reports<'a>(&'a self, cluster: &'a Cluster) -> PlatformFuture<'a, Reports> {
         let key = crds::resource::key(Kind::Cluster, &cluster.metadata);
         let cache = self.cache.borrow();
-        let pods = cache.of_cluster(Watched::Pod, &key);
-        let nodes = render::nodes(&pods::as_it_may_be(cluster, &cache).spec);
+        let pods = cache.cluster_objects(WatchedKind::Pod, &key);
+        let nodes = render::nodes(&pods::effective_cluster(cluster, &cache).spec);
         let requests = nodes.iter().filter_map(|node| {
             let name = node.pod(&key.name);
             let pod = pods.iter().find(|pod| pod["metadata"]["name"] == *name).cloned();
             // A fenced broker reads the current files when it resumes.
-            let is_fenced =
-                render::fenced(cluster) == Some(node.id) && !pod.as_deref().is_some_and(is_ready);
+            let is_fenced = render::fenced_broker(cluster) == Some(node.id)
+                && !pod.as_deref().is_some_and(is_ready);
             (!is_fenced).then_some(async move { (name, self.report(pod.as_deref()).await) })
         });
         let requests = futures_util::future::join_all(requests);
         Box::pin(async move { Ok(requests.await) })
     }
 
-    fn activate(&self, cluster: &Cluster, active: Active) {
+    fn activate(&self, cluster: &Cluster, active: ActiveSecurity) {
         let key = crds::resource::key(Kind::Cluster, &cluster.metadata);
-        let mut all = self.security.active.borrow_mut();
-        if all.insert(key, (cluster.metadata.uid.clone(), active)).is_none() {
+        let mut by_cluster = self.security.active.borrow_mut();
+        if by_cluster.insert(key, (cluster.metadata.uid.clone(), active)).is_none() {
             let resources = self.resources();
-            all.retain(|key, _| resources.cluster(key).is_some());
+            by_cluster.retain(|key, _| resources.cluster(key).is_some());
             self.admins.borrow_mut().retain(|key, _| resources.cluster(key).is_some());
         }
     }
 
-    fn refresh_mounts<'a>(&'a self, cluster: &'a Cluster, version: &'a str) -> Working<'a, ()> {
+    fn refresh_mounts<'a>(
+        &'a self,
+        cluster: &'a Cluster,
+        version: &'a str,
+    ) -> PlatformFuture<'a, ()> {
         let key = crds::resource::key(Kind::Cluster, &cluster.metadata);
-        let mut stale = self.cache.borrow().of_cluster(Watched::Pod, &key);
+        let mut stale = self.cache.borrow().cluster_objects(WatchedKind::Pod, &key);
         stale.retain(|pod| {
             let meta = &pod["metadata"];
             pods::is_running(pod)
@@ -192,7 +201,7 @@ impl SecurityPlatform for Kubernetes {
     }
 
     fn admin_client(&self, cluster: &Key) -> Result<client::Admin, AdminError> {
-        let addresses = pods::addresses(cluster, &self.cache.borrow());
+        let addresses = pods::bootstrap_addresses(cluster, &self.cache.borrow());
         if addresses.is_empty() {
             return Err(AdminError::Unreachable("no broker's pod has an address yet".to_owned()));
         }
@@ -203,23 +212,23 @@ impl SecurityPlatform for Kubernetes {
         };
         let properties = active.tls.map(|it| it.admin_properties()).unwrap_or_default();
         let mut admins = self.admins.borrow_mut();
-        if let Some(known) = admins.get(cluster)
-            && known.addresses == addresses
-            && known.properties == properties
+        if let Some(cached) = admins.get(cluster)
+            && cached.addresses == addresses
+            && cached.properties == properties
         {
-            return Ok(known.admin.clone());
+            return Ok(cached.admin.clone());
         }
         let options = ClusterOptions {
             bootstrap: addresses.clone(),
             client_id: "klamm-operator".to_owned(),
             request_timeout: REQUEST_TIMEOUT,
-            retry_for: RETRY_FOR,
+            retry_for: RETRY_TIMEOUT,
             only_bootstrap: false,
             security: ClientSecurity::from_properties(&properties, &self.world)
                 .map_err(|error| AdminError::Unreachable(error.to_string()))?,
         };
         let brokers = client::Cluster::new(self.world.clone(), options);
-        let admin = client::Admin::new(brokers.observed_by(self.counts.of_brokers()));
+        let admin = client::Admin::new(brokers.with_observer(self.stats.broker_observer()));
         admins.insert(cluster.clone(), Connection { addresses, properties, admin: admin.clone() });
         Ok(admin)
     }
@@ -240,7 +249,7 @@ fn listener_names(cluster: &Cluster, key: &Key, cache: &Cache) -> BTreeSet<Strin
         let nodes = render::nodes(&cluster.spec);
         names.extend(listener.bootstrap_host.clone());
         names.extend(nodes.iter().filter_map(|node| listener.host_of(node.id)));
-        let services = cache.of_cluster(Watched::Service, key);
+        let services = cache.cluster_objects(WatchedKind::Service, key);
         for service in services.iter().filter(|it| it["spec"]["ports"][0]["name"] == *listener.name)
         {
             let ingress =
@@ -252,8 +261,8 @@ fn listener_names(cluster: &Cluster, key: &Key, cache: &Cache) -> BTreeSet<Strin
                 );
             }
             if service["spec"]["type"] == "NodePort" {
-                let pods = cache.of_cluster(Watched::Pod, key);
-                let address = |pod| super::node_addresses::of_pod(pod, &listener.name);
+                let pods = cache.cluster_objects(WatchedKind::Pod, key);
+                let address = |pod| super::node_addresses::advertised_address(pod, &listener.name);
                 names.extend(pods.iter().map(Rc::as_ref).filter_map(address).map(str::to_owned));
             }
         }

@@ -11,23 +11,23 @@ use k8s_openapi::api::core::v1 as core;
 use kube::api::{Api, Patch, PatchParams, PostParams};
 use serde_json::{Value, json};
 
-use crate::kubernetes::write::{MANAGER, Writer, told};
+use crate::kubernetes::write::{FIELD_MANAGER, Writer, api_error};
 use crate::platform::PlatformError;
 use crate::security::{Owner, Secret};
 
 /// How long an external change to a Secret can go unnoticed.
-const CACHE_FOR: Duration = Duration::from_secs(30);
+const CACHE_TTL: Duration = Duration::from_secs(30);
 /// `KIND/NAME` of the owner. Unlike an owner reference, it survives orphaning and restores.
 const OWNER_ANNOTATION: &str = "klamm.io/owner";
 /// The keys that came from `secretTemplate`, as JSON. Those that leave the template are removed, and others' are kept.
 const TEMPLATE_ANNOTATION: &str = "klamm.io/template-keys";
 
 /// Namespace and name.
-type Name = (String, String);
+type NamespacedName = (String, String);
 
 /// Secrets with the time at which they expire from the cache.
 #[derive(Default)]
-pub(super) struct Secrets(RefCell<BTreeMap<Name, (Rc<Secret>, Duration)>>);
+pub(super) struct Secrets(RefCell<BTreeMap<NamespacedName, (Rc<Secret>, Duration)>>);
 
 impl Secrets {
     pub(super) async fn read(
@@ -39,16 +39,20 @@ impl Secrets {
     ) -> Result<Option<Rc<Secret>>, PlatformError> {
         let key = (namespace.to_owned(), name.to_owned());
         let cached = || {
-            self.0.borrow().get(&key).filter(|(_, until)| now < *until).map(|(it, _)| Rc::clone(it))
+            self.0
+                .borrow()
+                .get(&key)
+                .filter(|(_, expires_at)| now < *expires_at)
+                .map(|(it, _)| Rc::clone(it))
         };
         if let Some(cached) = cached() {
             return Ok(Some(cached));
         }
         let api: Api<core::Secret> = Api::namespaced(writer.client().clone(), namespace);
-        let _turn = writer.turn().await;
-        let found = api.get_opt(name).await.map_err(|error| told("Secret", name, &error))?;
+        let _permit = writer.permit().await;
+        let fetched = api.get_opt(name).await.map_err(|error| api_error("Secret", name, &error))?;
         // A write that finished meanwhile may be newer than this response.
-        Ok(cached().or_else(|| found.map(|found| self.remember(found, now))))
+        Ok(cached().or_else(|| fetched.map(|fetched| self.insert(fetched, now))))
     }
 
     pub(super) async fn write(
@@ -60,10 +64,10 @@ impl Secrets {
     ) -> Result<(), PlatformError> {
         let Secret { namespace, name, .. } = secret;
         let api: Api<core::Secret> = Api::namespaced(writer.client().clone(), namespace);
-        let mut object = object(secret);
-        let field_manager = Some(MANAGER.to_owned());
-        let _turn = writer.turn_to_write().await?;
-        let written = match previous {
+        let mut object = to_object(secret);
+        let field_manager = Some(FIELD_MANAGER.to_owned());
+        let _permit = writer.write_permit().await?;
+        let response = match previous {
             Some(previous) => {
                 object["metadata"]["resourceVersion"] = json!(previous.version);
                 for removed in previous.data.keys().filter(|key| !secret.data.contains_key(*key)) {
@@ -83,7 +87,7 @@ impl Secrets {
             }
         };
         self.forget(namespace, name);
-        self.remember(written.map_err(|error| told("Secret", name, &error))?, now);
+        self.insert(response.map_err(|error| api_error("Secret", name, &error))?, now);
         tracing::info!(resource = format!("Secret {namespace}/{name}"), "applied");
         Ok(())
     }
@@ -96,23 +100,26 @@ impl Secrets {
         self.0.borrow_mut().clear();
     }
 
-    fn remember(&self, found: core::Secret, now: Duration) -> Rc<Secret> {
-        let meta = found.metadata;
+    fn insert(&self, fetched: core::Secret, now: Duration) -> Rc<Secret> {
+        let meta = fetched.metadata;
         let controller =
             meta.owner_references.iter().flatten().find(|it| it.controller == Some(true));
-        let owner =
-            meta.annotations.as_ref().and_then(|all| all.get(OWNER_ANNOTATION)?.split_once('/'));
-        let keys = meta.annotations.as_ref().and_then(|all| all.get(TEMPLATE_ANNOTATION));
+        let owner = meta
+            .annotations
+            .as_ref()
+            .and_then(|entries| entries.get(OWNER_ANNOTATION)?.split_once('/'));
+        let keys = meta.annotations.as_ref().and_then(|entries| entries.get(TEMPLATE_ANNOTATION));
         let keys: Value = keys.and_then(|it| serde_json::from_str(it).ok()).unwrap_or_default();
-        let listed = |all: &Option<BTreeMap<String, String>>, part: &str| {
+        let listed = |entries: &Option<BTreeMap<String, String>>, part: &str| {
             let keys = keys[part].as_array().into_iter().flatten().filter_map(Value::as_str);
-            keys.filter_map(|key| Some((key.to_owned(), all.as_ref()?.get(key)?.clone()))).collect()
+            keys.filter_map(|key| Some((key.to_owned(), entries.as_ref()?.get(key)?.clone())))
+                .collect()
         };
         let template = SecretTemplate {
             labels: listed(&meta.labels, "labels"),
             annotations: listed(&meta.annotations, "annotations"),
         };
-        let data = found.data.into_iter().flatten();
+        let data = fetched.data.into_iter().flatten();
         let secret = Rc::new(Secret {
             owner: owner.map(|(kind, name)| Owner {
                 kind: kind.to_owned(),
@@ -128,16 +135,16 @@ impl Secrets {
             version: meta.resource_version.unwrap_or_default(),
         });
         let mut cache = self.0.borrow_mut();
-        cache.retain(|_, (_, until)| now < *until);
+        cache.retain(|_, (_, expires_at)| now < *expires_at);
         cache.insert(
             (secret.namespace.clone(), secret.name.clone()),
-            (Rc::clone(&secret), now + CACHE_FOR),
+            (Rc::clone(&secret), now + CACHE_TTL),
         );
         secret
     }
 }
 
-fn object(secret: &Secret) -> Value {
+fn to_object(secret: &Secret) -> Value {
     let data: BTreeMap<_, _> = secret
         .data
         .iter()

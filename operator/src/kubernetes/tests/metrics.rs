@@ -5,30 +5,30 @@ use std::rc::Rc;
 use k8s_openapi::api::core::v1::Pod;
 use kube::Api;
 
-use super::super::cache::Wakes;
-use super::super::lease::Tenure;
-use super::super::metrics::Sources;
-use super::super::requests::{Asked, Requests};
-use super::super::watch::Woken;
-use super::{ApiServer, run, three};
+use super::super::cache::Trigger;
+use super::super::lease::Leadership;
+use super::super::metrics::MetricSources;
+use super::super::requests::{RequestCounts, RequestLabels};
+use super::super::watch::Triggers;
+use super::{ApiServer, run, three_brokers};
 
 #[test]
-fn an_operator_tells_what_it_did_and_what_is_not_as_it_should_be() {
-    run(async |mut bench| {
-        bench.declare(&three());
-        bench.settle().await;
-        let woken = Rc::new(Woken::default());
-        let cluster = crds::resource::key(crds::Kind::Cluster, &bench.cluster().metadata);
-        woken.note(Wakes::All { cluster });
-        let sources = Sources {
-            kubernetes: Rc::clone(&bench.kubernetes),
-            woken,
-            tenure: Tenure::new(bench.kubernetes.world.clone()),
-            requests: Requests::default(),
+fn metrics_report_reconciles_and_unhealthy_resources() {
+    run(async |mut fixture| {
+        fixture.declare(&three_brokers());
+        fixture.settle().await;
+        let triggers = Rc::new(Triggers::default());
+        let cluster = crds::resource::key(crds::Kind::Cluster, &fixture.cluster().metadata);
+        triggers.add(Trigger::All { cluster });
+        let sources = MetricSources {
+            kubernetes: Rc::clone(&fixture.kubernetes),
+            triggers,
+            leadership: Leadership::new(fixture.kubernetes.world.clone()),
+            requests: RequestCounts::default(),
             watches: 1,
         };
-        let page = sources.page().await;
-        let told: Vec<&str> =
+        let page = sources.render().await;
+        let samples: Vec<&str> =
             page.lines().filter_map(|line| line.strip_prefix("klamm_operator_")).collect();
         for line in [
             r#"resources{kind="Cluster"} 1"#,
@@ -38,7 +38,7 @@ fn an_operator_tells_what_it_did_and_what_is_not_as_it_should_be() {
             "queue_depth 0",
             "silent_watches 1",
         ] {
-            assert!(told.contains(&line), "no {line} in\n{page}");
+            assert!(samples.contains(&line), "no {line} in\n{page}");
         }
         assert!(page.contains("klamm_operator_reconciles_total{kind=\"Cluster\""), "{page}");
         assert!(page.contains("klamm_operator_reconcile_duration_seconds_count"), "{page}");
@@ -47,12 +47,13 @@ fn an_operator_tells_what_it_did_and_what_is_not_as_it_should_be() {
 }
 
 #[test]
-fn requests_are_counted_with_their_answer() {
+fn requests_are_counted_with_their_status_code() {
     run(async |_| {
-        let requests = Requests::default();
-        let pods: Api<Pod> = Api::namespaced(ApiServer::default().counted(&requests), "shop");
-        assert!(pods.get_opt("demo-0").await.is_ok_and(|found| found.is_none()));
-        let asked = Asked { verb: "get", resource: "pods".to_owned(), code: Some(404) };
-        assert_eq!(requests.counted(), [(asked, 1)].into());
+        let requests = RequestCounts::default();
+        let pods: Api<Pod> =
+            Api::namespaced(ApiServer::default().counting_client(&requests), "shop");
+        assert!(pods.get_opt("demo-0").await.is_ok_and(|pod| pod.is_none()));
+        let labels = RequestLabels { verb: "get", resource: "pods".to_owned(), code: Some(404) };
+        assert_eq!(requests.snapshot(), [(labels, 1)].into());
     });
 }

@@ -2,24 +2,26 @@
 
 use super::*;
 
-fn settings(bench: &Bench, pod: &str) -> String {
-    let files = bench.server.object(Watched::ConfigMap, "demo-brokers").expect("the settings");
+fn settings(fixture: &Fixture, pod: &str) -> String {
+    let files =
+        fixture.server.object(WatchedKind::ConfigMap, "demo-brokers").expect("the settings");
     files["data"][format!("{pod}.properties")].as_str().expect("a file").to_owned()
 }
 
-fn policy(bench: &Bench) -> Value {
-    bench.server.object(Watched::Policy, "demo").expect("the policy")
+fn policy(fixture: &Fixture) -> Value {
+    fixture.server.object(WatchedKind::NetworkPolicy, "demo").expect("the policy")
 }
 
 #[test]
 fn only_new_clusters_get_mutual_tls_by_default() {
-    for (first, protocol) in [(json!({}), "SSL"), (json!({ "internal": "Plaintext" }), "PLAINTEXT")]
+    for (initial_security, protocol) in
+        [(json!({}), "SSL"), (json!({ "internal": "Plaintext" }), "PLAINTEXT")]
     {
-        run(async |mut bench| {
-            bench.declare(&with(json!({ "security": first })));
-            bench.settle().await;
-            let mut restarted = Bench::new("klamm:2", bench.server.clone());
-            restarted.declare(&three());
+        run(async |mut fixture| {
+            fixture.declare(&spec_with(json!({ "security": initial_security })));
+            fixture.settle().await;
+            let mut restarted = Fixture::new("klamm:2", fixture.server.clone());
+            restarted.declare(&three_brokers());
             restarted.settle().await;
             assert!(settings(&restarted, "demo-0").contains(&format!("=INTERNAL:{protocol},")));
             let secured = restarted.condition("Secured");
@@ -33,24 +35,24 @@ fn only_new_clusters_get_mutual_tls_by_default() {
 
 #[test]
 fn no_broker_is_created_without_its_certificates() {
-    run(async |mut bench| {
-        bench.server.forbid(&["secrets"]);
-        bench.declare(&three());
-        bench.settle().await;
-        assert!(bench.condition("Ready").starts_with("False Forbidden Secret demo-cluster-ca"));
-        bench.server.forbid(&[]);
-        let own =
+    run(async |mut fixture| {
+        fixture.server.forbid(&["secrets"]);
+        fixture.declare(&three_brokers());
+        fixture.settle().await;
+        assert!(fixture.condition("Ready").starts_with("False Forbidden Secret demo-cluster-ca"));
+        fixture.server.forbid(&[]);
+        let listener =
             json!({ "name": "client", "port": 9092, "tls": true, "certificateSecretName": "mine" });
-        bench.declare(&with(json!({ "listeners": [own] })));
-        bench.settle().await;
-        assert!(bench.condition("Stalled").contains("Secret shop/mine does not exist"));
-        assert_eq!(bench.server.object(Watched::StatefulSet, "demo"), None);
+        fixture.declare(&spec_with(json!({ "listeners": [listener] })));
+        fixture.settle().await;
+        assert!(fixture.condition("Stalled").contains("Secret shop/mine does not exist"));
+        assert_eq!(fixture.server.object(WatchedKind::StatefulSet, "demo"), None);
     });
 }
 
 #[test]
 fn brokers_and_controllers_accept_the_settings_of_every_listener_type() {
-    run(async |mut bench| {
+    run(async |mut fixture| {
         let oauth = json!({ "issuer": "a", "audience": "b", "jwksUrl": "https://localhost/keys" });
         let mut spec = pools(&[("voters", 0), ("data", 100)]);
         spec["nodePools"][0]["roles"] = json!("Controller");
@@ -65,10 +67,10 @@ fn brokers_and_controllers_accept_the_settings_of_every_listener_type() {
                 "authentication": { "type": "OAuth", "oauth": oauth },
             },
         ]);
-        bench.declare(&spec);
-        bench.settle().await;
+        fixture.declare(&spec);
+        fixture.settle().await;
         for pod in ["demo-voters-0", "demo-data-0"] {
-            let text = settings(&bench, pod);
+            let text = settings(&fixture, pod);
             assert!(text.contains("\nsuper.users=User:a;User:CN=b\n"), "{text}");
             config::Settings::resolve(config::properties::parse(&text).expect("properties"))
                 .expect("valid settings");
@@ -78,33 +80,33 @@ fn brokers_and_controllers_accept_the_settings_of_every_listener_type() {
 
 #[test]
 fn the_network_policy_can_be_narrowed_and_turned_off() {
-    run(async |mut bench| {
+    run(async |mut fixture| {
         let peers = json!([{ "podSelector": {} }]);
         let listener = json!({ "name": "client", "port": 9092, "networkPolicyPeers": peers });
-        bench.declare(&with(
+        fixture.declare(&spec_with(
             json!({ "listeners": [listener], "networkPolicy": { "metricsPeers": peers } }),
         ));
-        bench.settle().await;
-        let rules = policy(&bench)["spec"]["ingress"].take();
+        fixture.settle().await;
+        let rules = policy(&fixture)["spec"]["ingress"].take();
         let sources =
             |rule: &Value| json!([rule["ports"][0]["port"], rule["from"].as_array().map(Vec::len)]);
         let sources: Value = rules.as_array().expect("rules").iter().map(sources).collect();
         assert_eq!(sources, json!([[9092, 1], [9644, 2], [9090, 2]]));
-        bench.declare(&with(json!({ "networkPolicy": { "enabled": false } })));
-        bench.settle().await;
-        assert_eq!(bench.server.object(Watched::Policy, "demo"), None);
+        fixture.declare(&spec_with(json!({ "networkPolicy": { "enabled": false } })));
+        fixture.settle().await;
+        assert_eq!(fixture.server.object(WatchedKind::NetworkPolicy, "demo"), None);
     });
 }
 
 #[test]
 fn a_field_added_to_the_network_policy_is_reverted_in_one_pass() {
-    run(async |mut bench| {
-        bench.declare(&three());
-        bench.settle().await;
-        let (original, mut edited) = (policy(&bench), policy(&bench));
+    run(async |mut fixture| {
+        fixture.declare(&three_brokers());
+        fixture.settle().await;
+        let (original, mut edited) = (policy(&fixture), policy(&fixture));
         edited["spec"]["ingress"][0]["from"] = json!([{ "podSelector": {} }]);
-        bench.server.put(Watched::Policy, edited);
-        bench.pass().await;
-        assert_eq!(policy(&bench)["spec"], original["spec"]);
+        fixture.server.put(WatchedKind::NetworkPolicy, edited);
+        fixture.reconcile().await;
+        assert_eq!(policy(&fixture)["spec"], original["spec"]);
     });
 }

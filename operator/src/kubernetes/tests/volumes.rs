@@ -9,21 +9,22 @@ use crate::now::rfc3339;
 use crate::platform::RunningNode;
 
 #[test]
-fn volumes_that_go_are_awaited() {
-    run(async |mut bench| {
-        let mut labels = ours();
+fn pods_wait_for_terminating_volumes() {
+    run(async |mut fixture| {
+        let mut labels = managed_labels();
         labels["klamm.io/cluster-id"] = json!("b2xkLW9sZC1vbGQtb2xkLQ");
         labels["klamm.io/formed"] = json!("true");
-        let going = json!({ "labels": labels, "deletionTimestamp": "2026-01-01T00:00:00Z" });
-        bench.server.put(Watched::Claim, claim(&going));
-        bench.declare(&three());
-        bench.settle().await;
-        assert_eq!(bench.server.object(Watched::StatefulSet, "demo"), None);
-        let ready = bench.condition("Ready");
+        let terminating = json!({ "labels": labels, "deletionTimestamp": "2026-01-01T00:00:00Z" });
+        fixture.server.put(WatchedKind::Claim, claim(&terminating));
+        fixture.declare(&three_brokers());
+        fixture.settle().await;
+        assert_eq!(fixture.server.object(WatchedKind::StatefulSet, "demo"), None);
+        let ready = fixture.condition("Ready");
         assert!(ready.contains("volumes of an earlier Cluster"), "{ready}");
-        bench.server.take(Watched::Claim, "data-demo-0");
-        bench.settle().await;
-        let files = bench.server.object(Watched::ConfigMap, "demo-brokers").expect("it is there");
+        fixture.server.remove(WatchedKind::Claim, "data-demo-0");
+        fixture.settle().await;
+        let files =
+            fixture.server.object(WatchedKind::ConfigMap, "demo-brokers").expect("it is there");
         assert!(files["data"].to_string().contains("klamm.formation=initial"), "{files}");
     });
 }
@@ -31,193 +32,209 @@ fn volumes_that_go_are_awaited() {
 /// As where a Cluster is deleted, which leaves them, and declared anew with pools: its brokers would wait for a quorum whose
 /// disks nobody has.
 #[test]
-fn volumes_that_no_declared_broker_would_get_are_not_passed_over() {
-    run(async |mut bench| {
-        let mut labels = ours();
+fn formed_volumes_that_no_broker_would_mount_block_the_cluster() {
+    run(async |mut fixture| {
+        let mut labels = managed_labels();
         labels["klamm.io/formed"] = json!("true");
-        bench.server.put(Watched::Claim, claim(&json!({ "labels": labels })));
-        bench.declare(&pools(&[("a", 0)]));
-        bench.settle().await;
-        assert_eq!(bench.server.object(Watched::StatefulSet, "demo-a"), None);
-        let ready = bench.condition("Ready");
+        fixture.server.put(WatchedKind::Claim, claim(&json!({ "labels": labels })));
+        fixture.declare(&pools(&[("a", 0)]));
+        fixture.settle().await;
+        assert_eq!(fixture.server.object(WatchedKind::StatefulSet, "demo-a"), None);
+        let ready = fixture.condition("Ready");
         assert!(ready.starts_with("False InvalidSpec 1 volumes hold"), "{ready}");
         assert!(ready.contains("would use them: data-demo-0; hint:"), "{ready}");
         // As they were.
-        bench.declare(&three());
-        bench.settle().await;
-        assert!(bench.server.object(Watched::StatefulSet, "demo").is_some());
+        fixture.declare(&three_brokers());
+        fixture.settle().await;
+        assert!(fixture.server.object(WatchedKind::StatefulSet, "demo").is_some());
     });
 }
 
 /// The claim of the first broker, which has a volume and asks for 1Gi.
-fn claim(more: &Value) -> Value {
+fn claim(metadata: &Value) -> Value {
     let mut claim = json!({
         "apiVersion": "v1", "kind": "PersistentVolumeClaim",
-        "metadata": { "name": "data-demo-0", "namespace": "shop", "labels": ours() },
+        "metadata": { "name": "data-demo-0", "namespace": "shop", "labels": managed_labels() },
         "spec": { "resources": { "requests": { "storage": "1Gi" } } },
         "status": { "phase": "Bound" },
     });
-    if let (Some(meta), Some(more)) = (claim["metadata"].as_object_mut(), more.as_object()) {
-        meta.extend(more.clone());
+    if let (Some(meta), Some(metadata)) = (claim["metadata"].as_object_mut(), metadata.as_object())
+    {
+        meta.extend(metadata.clone());
     }
     claim
 }
 
 #[test]
-fn volumes_grow_as_declared_and_those_that_may_not_are_told_of_and_asked_now_and_then() {
-    run(async |mut bench| {
-        bench.server.put(Watched::Claim, claim(&json!({})));
-        bench.declare(&three());
-        bench.settle().await;
-        let declared = |size: &str| with(json!({ "storage": { "size": size } }));
-        bench.declare(&declared("2Gi"));
-        bench.settle().await;
-        let grown = bench.server.object(Watched::Claim, "data-demo-0").expect("it is there");
-        assert_eq!(grown["spec"]["resources"]["requests"]["storage"], "2Gi");
-        assert_eq!(bench.condition("StoragePending"), "");
-        let has = |size: &str| {
-            let mut claim = grown.clone();
+fn volumes_are_expanded_and_rejected_expansions_are_reported_and_retried() {
+    run(async |mut fixture| {
+        fixture.server.put(WatchedKind::Claim, claim(&json!({})));
+        fixture.declare(&three_brokers());
+        fixture.settle().await;
+        let declared = |size: &str| spec_with(json!({ "storage": { "size": size } }));
+        fixture.declare(&declared("2Gi"));
+        fixture.settle().await;
+        let expanded =
+            fixture.server.object(WatchedKind::Claim, "data-demo-0").expect("it is there");
+        assert_eq!(expanded["spec"]["resources"]["requests"]["storage"], "2Gi");
+        assert_eq!(fixture.condition("StoragePending"), "");
+        let with_capacity = |size: &str| {
+            let mut claim = expanded.clone();
             claim["status"]["capacity"] = json!({ "storage": size });
             claim
         };
-        bench.server.put(Watched::Claim, has("1Gi"));
-        bench.settle().await;
-        let told = bench.condition("StoragePending");
-        assert!(told.contains("data-demo-0 has 1Gi of the requested 2Gi"), "{told}");
-        bench.server.put(Watched::Claim, has("2Gi"));
-        bench.settle().await;
-        assert_eq!(bench.condition("StoragePending"), "");
-        bench.server.forbid(&["persistentvolumeclaims"]);
-        bench.declare(&declared("3Gi"));
-        bench.settle().await;
-        let told = bench.condition("StoragePending");
-        assert!(told.starts_with("True NotYetGrown") && told.contains("data-demo-0"), "{told}");
-        assert_eq!(bench.condition("Stalled"), "");
+        fixture.server.put(WatchedKind::Claim, with_capacity("1Gi"));
+        fixture.settle().await;
+        let condition = fixture.condition("StoragePending");
+        assert!(condition.contains("data-demo-0 has 1Gi of the requested 2Gi"), "{condition}");
+        fixture.server.put(WatchedKind::Claim, with_capacity("2Gi"));
+        fixture.settle().await;
+        assert_eq!(fixture.condition("StoragePending"), "");
+        fixture.server.forbid(&["persistentvolumeclaims"]);
+        fixture.declare(&declared("3Gi"));
+        fixture.settle().await;
+        let condition = fixture.condition("StoragePending");
+        assert!(
+            condition.starts_with("True NotYetGrown") && condition.contains("data-demo-0"),
+            "{condition}"
+        );
+        assert_eq!(fixture.condition("Stalled"), "");
         // Somebody allows it.
-        bench.server.forbid(&[]);
-        let before = bench.server.writes();
-        bench.settle().await;
-        assert_eq!(bench.server.writes(), before, "it was asked again at once");
-        bench.kubernetes.cannot_grow.borrow_mut().values_mut().for_each(|it| it.1 = Duration::ZERO);
-        bench.settle().await;
-        let grown = bench.server.object(Watched::Claim, "data-demo-0").expect("it is there");
-        assert_eq!(grown["spec"]["resources"]["requests"]["storage"], "3Gi");
+        fixture.server.forbid(&[]);
+        let before = fixture.server.writes();
+        fixture.settle().await;
+        assert_eq!(fixture.server.writes(), before, "it was asked again at once");
+        fixture
+            .kubernetes
+            .rejected_expansions
+            .borrow_mut()
+            .values_mut()
+            .for_each(|it| it.1 = Duration::ZERO);
+        fixture.settle().await;
+        let expanded =
+            fixture.server.object(WatchedKind::Claim, "data-demo-0").expect("it is there");
+        assert_eq!(expanded["spec"]["resources"]["requests"]["storage"], "3Gi");
     });
 }
 
 #[test]
-fn volumes_go_with_their_cluster_unless_it_is_paused_or_goes_alone() {
-    for (is_paused, finalizer, is_owned, is_left) in [
+fn volumes_are_deleted_with_the_cluster_unless_it_is_paused_or_orphans_them() {
+    for (is_paused, finalizer, is_owned, is_retained) in [
         (false, "of-others", true, false),
         (true, "of-others", true, true),
         (false, "orphan", true, true),
         // Kubernetes has seen to it.
         (false, "of-others", false, true),
     ] {
-        run(async |mut bench| {
-            bench.server.put(Watched::Claim, claim(&json!({})));
-            bench.declare(&with(json!({ "storage": { "size": "1Gi", "onDelete": "Delete" } })));
-            bench.settle().await;
-            let mut set = bench.server.take(Watched::StatefulSet, "demo").expect("it is there");
+        run(async |mut fixture| {
+            fixture.server.put(WatchedKind::Claim, claim(&json!({})));
+            fixture
+                .declare(&spec_with(json!({ "storage": { "size": "1Gi", "onDelete": "Delete" } })));
+            fixture.settle().await;
+            let mut set =
+                fixture.server.remove(WatchedKind::StatefulSet, "demo").expect("it is there");
             if !is_owned {
                 set["metadata"]["ownerReferences"] = json!([]);
             }
-            bench.server.put(Watched::StatefulSet, set);
-            let mut going =
-                bench.server.take(Watched::Resource(Kind::Cluster), "demo").expect("it is there");
-            going["metadata"]["finalizers"] = json!([finalizer, FINALIZER]);
-            going["metadata"]["deletionTimestamp"] = json!("2026-01-01T00:00:00Z");
-            going["spec"]["paused"] = json!(is_paused);
-            bench.server.put(Watched::Resource(Kind::Cluster), going);
-            bench.settle().await;
-            let is_there = |watched, name| bench.server.object(watched, name).is_some();
-            assert_eq!(is_there(Watched::StatefulSet, "demo"), is_left);
-            assert_eq!(is_there(Watched::Claim, "data-demo-0"), is_left);
+            fixture.server.put(WatchedKind::StatefulSet, set);
+            let mut terminating = fixture
+                .server
+                .remove(WatchedKind::Resource(Kind::Cluster), "demo")
+                .expect("it is there");
+            terminating["metadata"]["finalizers"] = json!([finalizer, FINALIZER]);
+            terminating["metadata"]["deletionTimestamp"] = json!("2026-01-01T00:00:00Z");
+            terminating["spec"]["paused"] = json!(is_paused);
+            fixture.server.put(WatchedKind::Resource(Kind::Cluster), terminating);
+            fixture.settle().await;
+            let exists = |watched, name| fixture.server.object(watched, name).is_some();
+            assert_eq!(exists(WatchedKind::StatefulSet, "demo"), is_retained);
+            assert_eq!(exists(WatchedKind::Claim, "data-demo-0"), is_retained);
         });
     }
 }
 
 /// Nothing else would be done for the Cluster.
 #[test]
-fn a_webhook_that_lets_no_volume_grow_holds_up_nothing_else() {
-    run(async |mut bench| {
-        bench.server.put(Watched::Claim, claim(&json!({})));
-        bench.declare(&three());
-        bench.settle().await;
+fn webhook_that_denies_expansion_blocks_nothing_else() {
+    run(async |mut fixture| {
+        fixture.server.put(WatchedKind::Claim, claim(&json!({})));
+        fixture.declare(&three_brokers());
+        fixture.settle().await;
         // What the API server makes of a refusal without a code.
-        bench.server.refuse(StatusCode::BAD_REQUEST, &["persistentvolumeclaims"]);
-        bench.declare(&with(json!({ "storage": { "size": "2Gi" } })));
-        bench.settle().await;
-        let running = bench.kubernetes.brokers(&bench.cluster()).expect("they were asked for");
-        assert!(running.is_as_wanted, "{running:?}");
-        let told = bench.condition("StoragePending");
-        assert!(told.starts_with("True NotYetGrown"), "{told}");
+        fixture.server.reject(StatusCode::BAD_REQUEST, &["persistentvolumeclaims"]);
+        fixture.declare(&spec_with(json!({ "storage": { "size": "2Gi" } })));
+        fixture.settle().await;
+        let running = fixture.kubernetes.brokers(&fixture.cluster()).expect("they were asked for");
+        assert!(running.is_synced, "{running:?}");
+        let condition = fixture.condition("StoragePending");
+        assert!(condition.starts_with("True NotYetGrown"), "{condition}");
     });
 }
 
 /// The API server refuses that, and the broker would never be made.
 #[test]
-fn a_claim_that_has_no_volume_yet_is_not_asked_to_grow() {
-    run(async |mut bench| {
-        let mut awaited = claim(&json!({}));
-        awaited["status"]["phase"] = json!("Pending");
-        bench.server.put(Watched::Claim, awaited);
-        bench.declare(&with(json!({ "storage": { "size": "2Gi" } })));
-        bench.settle().await;
-        let left = bench.server.object(Watched::Claim, "data-demo-0").expect("it is there");
-        assert_eq!(left["spec"]["resources"]["requests"]["storage"], "1Gi");
-        assert_eq!(bench.condition("StoragePending"), "");
+fn unbound_claim_is_not_expanded() {
+    run(async |mut fixture| {
+        let mut unbound = claim(&json!({}));
+        unbound["status"]["phase"] = json!("Pending");
+        fixture.server.put(WatchedKind::Claim, unbound);
+        fixture.declare(&spec_with(json!({ "storage": { "size": "2Gi" } })));
+        fixture.settle().await;
+        let unchanged =
+            fixture.server.object(WatchedKind::Claim, "data-demo-0").expect("it is there");
+        assert_eq!(unchanged["spec"]["resources"]["requests"]["storage"], "1Gi");
+        assert_eq!(fixture.condition("StoragePending"), "");
     });
 }
 
 /// Whether the first broker, whose pod is stuck, gets another volume if its own can be used only where a machine has this
 /// label.
-async fn is_replaced(bench: &Bench, label: &str) -> bool {
+async fn is_replaced(fixture: &Fixture, label: &str) -> bool {
     let mut bound = claim(&json!({}));
     bound["spec"]["volumeName"] = json!("local-0");
-    bench.server.put(Watched::Claim, bound);
-    let there =
+    fixture.server.put(WatchedKind::Claim, bound);
+    let term =
         json!({ "matchExpressions": [{ "key": label, "operator": "In", "values": ["n1"] }] });
     let volume = json!({
         "apiVersion": "v1", "kind": "PersistentVolume", "metadata": { "name": "local-0" },
-        "spec": { "nodeAffinity": { "required": { "nodeSelectorTerms": [there] } } },
+        "spec": { "nodeAffinity": { "required": { "nodeSelectorTerms": [term] } } },
     });
-    bench.server.put_at("/api/v1/persistentvolumes/local-0", volume);
-    bench.show();
+    fixture.server.put_at("/api/v1/persistentvolumes/local-0", volume);
+    fixture.sync_cache();
     let node = RunningNode { pod: "demo-0".to_owned(), ..RunningNode::default() };
-    let replaced = bench.kubernetes.replace_volume(&bench.cluster(), &node).await;
+    let replaced = fixture.kubernetes.replace_volume(&fixture.cluster(), &node).await;
     assert_eq!(replaced, Ok(()));
-    bench.server.object(Watched::Claim, "data-demo-0").is_none()
+    fixture.server.object(WatchedKind::Claim, "data-demo-0").is_none()
 }
 
 /// A machine that is maintained reboots: its pod has waited for long, and the machine is silent for a moment.
 #[test]
-fn a_volume_goes_only_with_a_machine_that_is_silent_for_long() {
-    run(async |bench| {
-        bench.declare(&three());
-        let now_ms = bench.kubernetes.world.clock.wall_ms();
+fn volume_is_replaced_only_after_the_node_loss_timeout() {
+    run(async |fixture| {
+        fixture.declare(&three_brokers());
+        let now_ms = fixture.kubernetes.world.clock.wall_ms();
         for (ready, seconds, is_lost) in
             [("True", 3600, false), ("False", 30, false), ("Unknown", 660, true)]
         {
             let since = rfc3339(now_ms - seconds * 1000);
             let condition =
                 json!({ "type": "Ready", "status": ready, "lastTransitionTime": since });
-            let machine = json!({
+            let kube_node = json!({
                 "apiVersion": "v1", "kind": "Node", "metadata": { "name": "n1" },
                 "status": { "conditions": [condition] },
             });
-            bench.server.put_at("/api/v1/nodes/n1", machine);
-            let is_replaced = is_replaced(&bench, "kubernetes.io/hostname").await;
+            fixture.server.put_at("/api/v1/nodes/n1", kube_node);
+            let is_replaced = is_replaced(&fixture, "kubernetes.io/hostname").await;
             assert_eq!(is_replaced, is_lost, "{ready} for {seconds} s");
         }
     });
 }
 
 #[test]
-fn a_volume_goes_with_the_one_machine_that_had_it_and_not_with_a_zone() {
-    run(async |bench| {
-        bench.declare(&three());
-        assert!(is_replaced(&bench, "topology.topolvm.io/node").await);
-        assert!(!is_replaced(&bench, "topology.ebs.csi.aws.com/zone").await);
+fn node_local_volume_is_replaced_but_a_zonal_one_is_not() {
+    run(async |fixture| {
+        fixture.declare(&three_brokers());
+        assert!(is_replaced(&fixture, "topology.topolvm.io/node").await);
+        assert!(!is_replaced(&fixture, "topology.ebs.csi.aws.com/zone").await);
     });
 }

@@ -11,22 +11,23 @@ use super::GENERATED;
 pub(super) fn api_key(specs: &[Spec]) -> anyhow::Result<String> {
     let mut requests: Vec<&Spec> = specs.iter().filter(|spec| spec.kind == Kind::Request).collect();
     requests.sort_by_key(|spec| spec.key);
-    let (mut variants, mut all, mut facts) = (String::new(), String::new(), String::new());
+    let (mut variants, mut all_keys, mut metadata_arms) =
+        (String::new(), String::new(), String::new());
     for spec in requests {
         let name = spec.name.strip_suffix("Request").context("a request's name ends so")?;
         let key = spec.key.context("a request has an API key")?;
         let (first, last) = (spec.valid.first, spec.valid.last);
         let _ =
             writeln!(variants, "/// `{name}`, {}.\n{name} = {key},", super::versions_text(spec));
-        let _ = writeln!(all, "Self::{name},");
-        let flexible = if spec.flexible.and(spec.valid).is_empty() {
+        let _ = writeln!(all_keys, "Self::{name},");
+        let flexible = if spec.flexible.intersect(spec.valid).is_empty() {
             "i16::MAX".to_owned()
         } else {
             spec.flexible.first.max(first).to_string()
         };
         let unstable = spec.latest_unstable;
         let _ = writeln!(
-            facts,
+            metadata_arms,
             "Self::{name} => Facts {{ name: \"{name}\", first: {first}, last: {last}, \
              latest_unstable: {unstable}, flexible_from: {flexible} }},"
         );
@@ -42,7 +43,7 @@ pub(super) fn api_key(specs: &[Spec]) -> anyhow::Result<String> {
          pub(crate) name: &'static str,\npub(crate) first: i16,\npub(crate) last: i16,\n\
          pub(crate) latest_unstable: bool,\npub(crate) flexible_from: i16,\n}}\n\n\
          impl ApiKey {{\n\
-         /// Every API, by number.\npub const ALL: &[Self] = &[\n{all}];\n\n\
-         pub(crate) const fn facts(self) -> Facts {{\nmatch self {{\n{facts}}}\n}}\n}}\n"
+         /// Every API, by number.\npub const ALL: &[Self] = &[\n{all_keys}];\n\n\
+         pub(crate) const fn facts(self) -> Facts {{\nmatch self {{\n{metadata_arms}}}\n}}\n}}\n"
     ))
 }

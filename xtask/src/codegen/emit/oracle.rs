@@ -8,7 +8,7 @@ use super::super::versions::Versions;
 use super::GENERATED;
 
 /// From this API key on they are ours, which nobody else has.
-const FIRST_OWN: i16 = 10_000;
+const FIRST_PRIVATE_KEY: i16 = 10_000;
 
 /// Kafka's API keys that `kafka-protocol` lacks: newer ones.
 const NOT_IN_KAFKA_PROTOCOL: [i16; 4] = [88, 89, 93, 94];
@@ -40,7 +40,7 @@ pub(crate) fn oracle(modules: &[Module<'_>]) -> anyhow::Result<Files> {
             entries.push_str(&entry(module, spec));
         }
     }
-    let door = format!(
+    let mod_rs = format!(
         "//! Every message, and its twins. {GENERATED}\n\n\
          use crate::registry::{{Twins, ours, theirs}};\n\n\
          /// The shape of every message: see `schema.rs`.\n\
@@ -48,13 +48,13 @@ pub(crate) fn oracle(modules: &[Module<'_>]) -> anyhow::Result<Files> {
          /// Every message, in the order of [`SCHEMAS`].\n\
          pub(crate) const TWINS: &[Twins] = &[\n{entries}];\n"
     );
-    let files = [("mod.rs", door), ("schemas.txt", schemas)];
+    let files = [("mod.rs", mod_rs), ("schemas.txt", schemas)];
     Ok(files.map(|(path, text)| (path.into(), text)).into())
 }
 
 fn entry(module: &Module<'_>, spec: &Spec) -> String {
     let path = super::path(module, spec);
-    let theirs = if in_kafka_protocol(spec) {
+    let reference_codec = if in_kafka_protocol(spec) {
         format!("Some(theirs::<kafka_protocol::messages::{}>())", spec.name)
     } else {
         "None".to_owned()
@@ -63,20 +63,20 @@ fn entry(module: &Module<'_>, spec: &Spec) -> String {
         Some(class) => format!("Some(\"{class}\")"),
         None => "None".to_owned(),
     };
-    format!("Twins {{ ours: ours::<{path}>(), theirs: {theirs}, java: {java} }},\n")
+    format!("Twins {{ ours: ours::<{path}>(), theirs: {reference_codec}, java: {java} }},\n")
 }
 
 fn in_kafka_protocol(spec: &Spec) -> bool {
     match spec.kind {
-        Kind::Request | Kind::Response => {
-            spec.key.is_some_and(|key| key < FIRST_OWN && !NOT_IN_KAFKA_PROTOCOL.contains(&key))
-        }
+        Kind::Request | Kind::Response => spec
+            .key
+            .is_some_and(|key| key < FIRST_PRIVATE_KEY && !NOT_IN_KAFKA_PROTOCOL.contains(&key)),
         _ => IN_KAFKA_PROTOCOL.contains(&spec.name.as_str()),
     }
 }
 
 fn java_class(spec: &Spec) -> Option<String> {
-    if spec.key.is_some_and(|key| key >= FIRST_OWN) {
+    if spec.key.is_some_and(|key| key >= FIRST_PRIVATE_KEY) {
         return None;
     }
     let name = &spec.name;
@@ -86,28 +86,29 @@ fn java_class(spec: &Spec) -> Option<String> {
         }
         Kind::Data => format!("org.apache.kafka.common.message.{name}"),
         Kind::CoordinatorKey | Kind::CoordinatorValue => {
-            let of = if name.starts_with("TransactionLog") { "transaction" } else { "group" };
-            format!("org.apache.kafka.coordinator.{of}.generated.{name}")
+            let coordinator =
+                if name.starts_with("TransactionLog") { "transaction" } else { "group" };
+            format!("org.apache.kafka.coordinator.{coordinator}.generated.{name}")
         }
     })
 }
 
 fn schema(spec: &Spec) -> String {
     let mut out = format!("message {}\n", spec.name);
-    for each in &spec.structs {
+    for item in &spec.structs {
         out.push_str("struct\n");
-        for field in &each.fields {
-            out.push_str(&line(spec, field));
+        for field in &item.fields {
+            out.push_str(&field_line(spec, field));
         }
     }
     out
 }
 
-fn line(spec: &Spec, field: &Field) -> String {
+fn field_line(spec: &Spec, field: &Field) -> String {
     format!(
         "{} {} {} {} {} {} {} {}\n",
         field.name,
-        ty(spec, &field.ty),
+        type_name(spec, &field.ty),
         range(field.versions),
         range(field.nullable),
         range(field.tagged),
@@ -125,13 +126,13 @@ fn range(versions: Versions) -> String {
     }
 }
 
-fn ty(spec: &Spec, of: &Type) -> String {
-    match of {
-        Type::Array(element) => format!("[]{}", ty(spec, element)),
+fn type_name(spec: &Spec, field_type: &Type) -> String {
+    match field_type {
+        Type::Array(element) => format!("[]{}", type_name(spec, element)),
         Type::Struct(name) => {
-            let at = spec.structs.iter().position(|each| each.name == *name);
-            at.expect("every struct type was resolved").to_string()
+            let index = spec.structs.iter().position(|item| item.name == *name);
+            index.expect("every struct type was resolved").to_string()
         }
-        plain => format!("{plain:?}"),
+        primitive => format!("{primitive:?}"),
     }
 }

@@ -4,53 +4,53 @@ use std::fmt::Write as _;
 
 use super::super::names;
 use super::super::spec::{Field, Spec, Struct, Type};
-use super::super::versions::{Test, Versions};
-use super::values::{self, Place};
+use super::super::versions::{Condition, Versions};
+use super::values::{self, FieldContext};
 
 /// All code of one struct.
-pub(super) fn structure(spec: &Spec, of: &Struct) -> String {
+pub(super) fn emit_struct(spec: &Spec, def: &Struct) -> String {
     let mut out = String::new();
-    definition(&mut out, spec, of);
-    defaults(&mut out, of);
-    let (read, write) = (read(spec, of), write(spec, of));
-    let _ = writeln!(out, "impl {} {{\n{read}\n{write}}}\n", of.name);
+    definition(&mut out, spec, def);
+    defaults(&mut out, def);
+    let (read, write) = (read(spec, def), write(spec, def));
+    let _ = writeln!(out, "impl {} {{\n{read}\n{write}}}\n", def.name);
     out
 }
 
-fn definition(out: &mut String, spec: &Spec, of: &Struct) {
-    let derives = if of.fields.iter().any(|f| values::own_default(f).is_some()) {
+fn definition(out: &mut String, spec: &Spec, def: &Struct) {
+    let derives = if def.fields.iter().any(|f| values::custom_default(f).is_some()) {
         "Clone, Debug, PartialEq"
     } else {
         "Clone, Debug, Default, PartialEq"
     };
-    if of.name == spec.name {
+    if def.name == spec.name {
         let _ = writeln!(out, "/// `{}`, {}.", spec.name, super::versions_text(spec));
     } else {
-        let _ = writeln!(out, "/// `{}` of [`{}`].", of.name, spec.name);
+        let _ = writeln!(out, "/// `{}` of [`{}`].", def.name, spec.name);
     }
-    let _ = writeln!(out, "#[derive({derives})]\npub struct {} {{", of.name);
-    for field in &of.fields {
+    let _ = writeln!(out, "#[derive({derives})]\npub struct {} {{", def.name);
+    for field in &def.fields {
         let (name, ty) = (names::field(&field.name), values::rust_type(field));
-        let _ = writeln!(out, "/// {}\npub {name}: {ty},", field_text(field, of));
+        let _ = writeln!(out, "/// {}\npub {name}: {ty},", field_text(field, def));
     }
     let _ = writeln!(out, "/// Tagged fields that this build does not know.");
     let _ = writeln!(out, "pub unknown: TaggedFields,\n}}\n");
 }
 
 /// "Versions 7 to 18; null allowed; tag 0; default -1."
-fn field_text(field: &Field, of: &Struct) -> String {
-    let here = field.versions.and(of.versions);
-    let mut text = match (here.first == of.versions.first, here.last == of.versions.last) {
+fn field_text(field: &Field, def: &Struct) -> String {
+    let present = field.versions.intersect(def.versions);
+    let mut text = match (present.first == def.versions.first, present.last == def.versions.last) {
         (true, true) => "In every version".to_owned(),
-        (false, true) => format!("Since version {}", here.first),
-        (true, false) => format!("Until version {}", here.last),
-        (false, false) if here.first == here.last => format!("In version {}", here.first),
-        (false, false) => format!("Versions {} to {}", here.first, here.last),
+        (false, true) => format!("Since version {}", present.first),
+        (true, false) => format!("Until version {}", present.last),
+        (false, false) if present.first == present.last => format!("In version {}", present.first),
+        (false, false) => format!("Versions {} to {}", present.first, present.last),
     };
-    match field.nullable.test(here) {
-        Test::Never => {}
-        Test::Always => text.push_str("; may be null"),
-        Test::When(_) => {
+    match field.nullable.condition(present) {
+        Condition::Never => {}
+        Condition::Always => text.push_str("; may be null"),
+        Condition::When(_) => {
             let _ = write!(text, "; may be null since version {}", field.nullable.first);
         }
     }
@@ -60,68 +60,68 @@ fn field_text(field: &Field, of: &Struct) -> String {
     if let Some(default) = field.default.as_deref().filter(|default| *default != "null") {
         let _ = write!(text, "; default `{default}`");
     }
-    if field.ignorable && here != of.versions {
+    if field.ignorable && present != def.versions {
         text.push_str("; dropped where absent");
     }
     text + "."
 }
 
-fn defaults(out: &mut String, of: &Struct) {
-    if of.fields.iter().all(|f| values::own_default(f).is_none()) {
+fn defaults(out: &mut String, def: &Struct) {
+    if def.fields.iter().all(|f| values::custom_default(f).is_none()) {
         return;
     }
-    let _ = writeln!(out, "impl Default for {} {{\nfn default() -> Self {{\nSelf {{", of.name);
-    for field in &of.fields {
+    let _ = writeln!(out, "impl Default for {} {{\nfn default() -> Self {{\nSelf {{", def.name);
+    for field in &def.fields {
         let _ = writeln!(out, "{}: {},", names::field(&field.name), values::default(field));
     }
     let _ = writeln!(out, "unknown: TaggedFields::EMPTY,\n}}\n}}\n}}\n");
 }
 
 /// Where the field stands among the others, untagged.
-fn regular(field: &Field) -> Versions {
+fn untagged_versions(field: &Field) -> Versions {
     field.versions.minus(field.tagged)
 }
 
 /// "Lengths are compact" as an expression, and the line that makes the variable it may use.
-fn flexibility(spec: &Spec, of: &Struct) -> (&'static str, String) {
-    match spec.flexible.test(of.versions) {
-        Test::Always => ("true", String::new()),
-        Test::Never => ("false", String::new()),
-        Test::When(when) => ("flex", format!("let flex = {when};\n")),
+fn flexibility(spec: &Spec, def: &Struct) -> (&'static str, String) {
+    match spec.flexible.condition(def.versions) {
+        Condition::Always => ("true", String::new()),
+        Condition::Never => ("false", String::new()),
+        Condition::When(condition) => ("flex", format!("let flex = {condition};\n")),
     }
 }
 
-fn place<'a>(of: &'a Struct, field: &Field, flex: &'a str) -> Place<'a> {
-    Place {
-        of: &of.name,
-        versions: of.versions.and(regular(field)),
+fn field_context<'a>(def: &'a Struct, field: &Field, flex: &'a str) -> FieldContext<'a> {
+    FieldContext {
+        struct_name: &def.name,
+        versions: def.versions.intersect(untagged_versions(field)),
         flex: if field.never_flexible { "false" } else { flex },
         in_tag: false,
     }
 }
 
 fn has_word(text: &str, word: &str) -> bool {
-    text.split(|c: char| !c.is_alphanumeric() && c != '_').any(|each| each == word)
+    text.split(|c: char| !c.is_alphanumeric() && c != '_').any(|token| token == word)
 }
 
 /// A function with its parameters named `_v` or `v`, as its body needs.
-fn function(head: &str, tail: &str, body: &str) -> String {
+fn function(signature: &str, return_type: &str, body: &str) -> String {
     let v = if has_word(body, "v") { "v" } else { "_v" };
-    format!("{head}, {v}: i16) -> {tail} {{\n{body}}}\n")
+    format!("{signature}, {v}: i16) -> {return_type} {{\n{body}}}\n")
 }
 
-fn read(spec: &Spec, of: &Struct) -> String {
-    let (flex, flex_line) = flexibility(spec, of);
-    let tagged = of.fields.iter().any(|field| !field.tagged.and(of.versions).is_empty());
+fn read(spec: &Spec, def: &Struct) -> String {
+    let (flex, flex_line) = flexibility(spec, def);
+    let tagged = def.fields.iter().any(|field| !field.tagged.intersect(def.versions).is_empty());
     let mut fields = String::new();
-    for field in &of.fields {
-        let at = place(of, field, flex);
-        let value = values::read(field, at, element_min(spec, field, of.versions));
-        let value = match regular(field).test(of.versions) {
-            Test::Always => value,
-            Test::Never => values::default(field),
-            Test::When(when) => {
-                format!("if {when} {{ {value} }} else {{ {} }}", values::default(field))
+    for field in &def.fields {
+        let ctx = field_context(def, field, flex);
+        let value = values::read(field, ctx, element_min_bytes(spec, field, def.versions));
+        let value = match untagged_versions(field).condition(def.versions) {
+            Condition::Always => value,
+            Condition::Never => values::default(field),
+            Condition::When(condition) => {
+                format!("if {condition} {{ {value} }} else {{ {} }}", values::default(field))
             }
         };
         let _ = writeln!(fields, "{}: {value},", names::field(&field.name));
@@ -130,7 +130,7 @@ fn read(spec: &Spec, of: &Struct) -> String {
     if tagged {
         let _ =
             writeln!(body, "let mut this = Self {{\n{fields}unknown: TaggedFields::EMPTY,\n}};");
-        let loops = format!("for _ in 0..r.tag_count()? {{\n{}}}\n", read_tags(spec, of));
+        let loops = format!("for _ in 0..r.tag_count()? {{\n{}}}\n", read_tags(spec, def));
         match flex {
             "true" => body.push_str(&loops),
             _ => {
@@ -145,15 +145,16 @@ fn read(spec: &Spec, of: &Struct) -> String {
     function("fn read(r: &mut Reader", "Result<Self, DecodeError>", &body)
 }
 
-fn read_tags(spec: &Spec, of: &Struct) -> String {
+fn read_tags(spec: &Spec, def: &Struct) -> String {
     let mut out = String::from("let (tag, mut field) = r.tag()?;\nmatch tag {\n");
-    for field in of.fields.iter().filter(|field| !field.tagged.and(of.versions).is_empty()) {
-        let versions = of.versions.and(field.tagged);
-        let at = Place { of: &of.name, versions, flex: "true", in_tag: true };
-        let value = values::read(field, at, element_min(spec, field, versions));
-        let guard = match field.tagged.test(of.versions.and(spec.flexible)) {
-            Test::When(when) => format!(" if {when}"),
-            Test::Always | Test::Never => String::new(),
+    for field in def.fields.iter().filter(|field| !field.tagged.intersect(def.versions).is_empty())
+    {
+        let versions = def.versions.intersect(field.tagged);
+        let ctx = FieldContext { struct_name: &def.name, versions, flex: "true", in_tag: true };
+        let value = values::read(field, ctx, element_min_bytes(spec, field, versions));
+        let guard = match field.tagged.condition(def.versions.intersect(spec.flexible)) {
+            Condition::When(condition) => format!(" if {condition}"),
+            Condition::Always | Condition::Never => String::new(),
         };
         let _ = writeln!(
             out,
@@ -165,23 +166,26 @@ fn read_tags(spec: &Spec, of: &Struct) -> String {
     out + "_ => this.unknown.push(tag, field.take_rest()),\n}\n"
 }
 
-fn write(spec: &Spec, of: &Struct) -> String {
-    let (flex, flex_line) = flexibility(spec, of);
+fn write(spec: &Spec, def: &Struct) -> String {
+    let (flex, flex_line) = flexibility(spec, def);
     let mut body = String::new();
-    for field in &of.fields {
-        write_field(&mut body, of, field, flex);
+    for field in &def.fields {
+        write_field(&mut body, def, field, flex);
     }
-    let mut tagged: Vec<_> =
-        of.fields.iter().filter(|field| !field.tagged.and(of.versions).is_empty()).collect();
+    let mut tagged: Vec<_> = def
+        .fields
+        .iter()
+        .filter(|field| !field.tagged.intersect(def.versions).is_empty())
+        .collect();
     tagged.sort_by_key(|field| field.tag);
     if tagged.is_empty() {
-        let _ = writeln!(body, "w.tags({flex}, &self.unknown, \"{}\", v)", of.name);
+        let _ = writeln!(body, "w.tags({flex}, &self.unknown, \"{}\", v)", def.name);
     } else {
-        let tags = write_tags(spec, of, &tagged);
+        let tags = write_tags(spec, def, &tagged);
         if flex == "true" {
             body.push_str(&tags);
         } else {
-            let otherwise = format!("w.tags(false, &self.unknown, \"{}\", v)", of.name);
+            let otherwise = format!("w.tags(false, &self.unknown, \"{}\", v)", def.name);
             let _ = writeln!(body, "if flex {{\n{tags}}} else {{ {otherwise} }}");
         }
     }
@@ -189,55 +193,58 @@ fn write(spec: &Spec, of: &Struct) -> String {
     function("fn write(&self, w: &mut Writer", "Result<(), EncodeError>", &body)
 }
 
-fn write_field(out: &mut String, of: &Struct, field: &Field, flex: &str) {
-    let value = values::write(field, place(of, field, flex));
+fn write_field(out: &mut String, def: &Struct, field: &Field, flex: &str) {
+    let value = values::write(field, field_context(def, field, flex));
     let absent = format!(
         "absent({}, {}, v)?;",
         values::is_default(field),
-        super::field_label(&of.name, &field.name)
+        super::field_label(&def.name, &field.name)
     );
     let absent = (!field.ignorable).then_some(absent);
-    let _ = match (regular(field).test(of.versions), field.versions.test(of.versions)) {
-        (Test::Always, _) => writeln!(out, "{value}"),
-        (Test::When(when), here) => {
-            let otherwise = match (here, absent) {
-                (Test::When(here), Some(absent)) if here == when => {
+    let _ = match (
+        untagged_versions(field).condition(def.versions),
+        field.versions.condition(def.versions),
+    ) {
+        (Condition::Always, _) => writeln!(out, "{value}"),
+        (Condition::When(condition), present) => {
+            let otherwise = match (present, absent) {
+                (Condition::When(present), Some(absent)) if present == condition => {
                     format!("else {{ {absent} }}")
                 }
-                (Test::When(here), Some(absent)) => {
-                    format!("else if !({here}) {{ {absent} }}")
+                (Condition::When(present), Some(absent)) => {
+                    format!("else if !({present}) {{ {absent} }}")
                 }
                 _ => String::new(),
             };
-            writeln!(out, "if {when} {{ {value} }} {otherwise}")
+            writeln!(out, "if {condition} {{ {value} }} {otherwise}")
         }
-        (Test::Never, Test::When(here)) => match absent {
-            Some(absent) => writeln!(out, "if {} {{ {absent} }}", negated(&here)),
+        (Condition::Never, Condition::When(present)) => match absent {
+            Some(absent) => writeln!(out, "if {} {{ {absent} }}", negated(&present)),
             None => Ok(()),
         },
-        (Test::Never, _) => Ok(()),
+        (Condition::Never, _) => Ok(()),
     };
 }
 
-fn negated(when: &str) -> String {
-    match when {
-        when if when.starts_with("v >= ") => when.replacen(">=", "<", 1),
-        when if when.starts_with("v <= ") => when.replacen("<=", ">", 1),
-        when => format!("!({when})"),
+fn negated(condition: &str) -> String {
+    match condition {
+        condition if condition.starts_with("v >= ") => condition.replacen(">=", "<", 1),
+        condition if condition.starts_with("v <= ") => condition.replacen("<=", ">", 1),
+        condition => format!("!({condition})"),
     }
 }
 
-fn write_tags(spec: &Spec, of: &Struct, tagged: &[&Field]) -> String {
+fn write_tags(spec: &Spec, def: &Struct, tagged: &[&Field]) -> String {
     let (mut flags, mut count, mut fields) = (String::new(), Vec::new(), String::new());
     for field in tagged {
-        let (tag, versions) = (field.tag, of.versions.and(field.tagged));
+        let (tag, versions) = (field.tag, def.versions.intersect(field.tagged));
         let set = values::is_set(field);
-        let set = match field.tagged.test(of.versions.and(spec.flexible)) {
-            Test::When(when) => format!("{when} && {set}"),
-            Test::Always | Test::Never => set,
+        let set = match field.tagged.condition(def.versions.intersect(spec.flexible)) {
+            Condition::When(condition) => format!("{condition} && {set}"),
+            Condition::Always | Condition::Never => set,
         };
-        let at = Place { of: &of.name, versions, flex: "true", in_tag: true };
-        let value = values::write(field, at);
+        let ctx = FieldContext { struct_name: &def.name, versions, flex: "true", in_tag: true };
+        let value = values::write(field, ctx);
         let _ = writeln!(flags, "let tag_{tag} = {set};");
         count.push(format!("usize::from(tag_{tag})"));
         let _ = writeln!(
@@ -253,17 +260,17 @@ fn write_tags(spec: &Spec, of: &Struct, tagged: &[&Field]) -> String {
 }
 
 /// The fewest bytes that an element of the array `field` takes.
-fn element_min(spec: &Spec, field: &Field, versions: Versions) -> usize {
+fn element_min_bytes(spec: &Spec, field: &Field, versions: Versions) -> usize {
     let Type::Array(element) = &field.ty else { return 0 };
-    let versions = versions.and(field.versions);
+    let versions = versions.intersect(field.versions);
     (versions.first..=versions.last)
-        .map(|version| type_min(spec, element, false, version))
+        .map(|version| type_min_bytes(spec, element, false, version))
         .min()
         .expect("a field is in some version")
         .max(1)
 }
 
-fn type_min(spec: &Spec, ty: &Type, nullable: bool, version: i16) -> usize {
+fn type_min_bytes(spec: &Spec, ty: &Type, nullable: bool, version: i16) -> usize {
     let flexible = spec.flexible.contains(version);
     match ty {
         Type::Bool | Type::I8 => 1,
@@ -277,9 +284,10 @@ fn type_min(spec: &Spec, ty: &Type, nullable: bool, version: i16) -> usize {
         Type::Struct(_) if nullable => 1,
         Type::Struct(name) => {
             let fields = &spec.find(name).fields;
-            let here = fields.iter().filter(|field| regular(field).contains(version));
-            let sum: usize =
-                here.map(|f| type_min(spec, &f.ty, f.nullable.contains(version), version)).sum();
+            let present = fields.iter().filter(|field| untagged_versions(field).contains(version));
+            let sum: usize = present
+                .map(|f| type_min_bytes(spec, &f.ty, f.nullable.contains(version), version))
+                .sum();
             sum + usize::from(flexible)
         }
     }

@@ -2,13 +2,13 @@
 
 use super::super::names;
 use super::super::spec::{Field, Type};
-use super::super::versions::{Test, Versions};
+use super::super::versions::{Condition, Versions};
 
 /// What is known where a field's code stands.
 #[derive(Clone, Copy)]
-pub(super) struct Place<'a> {
+pub(super) struct FieldContext<'a> {
     /// The struct's name.
-    pub(super) of: &'a str,
+    pub(super) struct_name: &'a str,
     /// Versions that can get here.
     pub(super) versions: Versions,
     /// An expression for "lengths are compact".
@@ -62,7 +62,7 @@ fn number(text: &str, ty: &str) -> String {
 }
 
 /// The default, when it is not the one that Rust's type has anyway.
-pub(super) fn own_default(field: &Field) -> Option<String> {
+pub(super) fn custom_default(field: &Field) -> Option<String> {
     let text = field.default.as_deref();
     if is_option(field) {
         return match text {
@@ -82,8 +82,8 @@ pub(super) fn own_default(field: &Field) -> Option<String> {
 
 /// The default as an expression.
 pub(super) fn default(field: &Field) -> String {
-    if let Some(own) = own_default(field) {
-        return own;
+    if let Some(custom) = custom_default(field) {
+        return custom;
     }
     if is_option(field) {
         return "None".into();
@@ -103,9 +103,9 @@ pub(super) fn default(field: &Field) -> String {
 
 /// An expression for "the field holds its default".
 pub(super) fn is_default(field: &Field) -> String {
-    let this = format!("self.{}", names::field(&field.name));
-    match (&field.ty, own_default(field)) {
-        (_, None) if is_option(field) => format!("{this}.is_none()"),
+    let access = format!("self.{}", names::field(&field.name));
+    match (&field.ty, custom_default(field)) {
+        (_, None) if is_option(field) => format!("{access}.is_none()"),
         (Type::Str | Type::Bytes | Type::Array(_), Some(_))
             if is_option(field) && field.default.is_none() =>
         {
@@ -114,25 +114,25 @@ pub(super) fn is_default(field: &Field) -> String {
                 Type::Bytes => "Bytes::is_empty",
                 _ => "|x| x.is_empty()",
             };
-            format!("{this}.as_ref().is_some_and({empty})")
+            format!("{access}.as_ref().is_some_and({empty})")
         }
-        (Type::Bool, None) => format!("!{this}"),
-        (Type::Bool, Some(_)) => this,
+        (Type::Bool, None) => format!("!{access}"),
+        (Type::Bool, Some(_)) => access,
         (Type::Str | Type::Bytes | Type::Records | Type::Array(_), None) => {
-            format!("{this}.is_empty()")
+            format!("{access}.is_empty()")
         }
-        _ => format!("{this} == {}", default(field)),
+        _ => format!("{access} == {}", default(field)),
     }
 }
 
 /// An expression for "the field holds something else than its default".
 pub(super) fn is_set(field: &Field) -> String {
-    let same = is_default(field);
-    match same.strip_suffix(".is_none()") {
-        Some(this) => format!("{this}.is_some()"),
-        None if same.contains(" == ") => same.replacen(" == ", " != ", 1),
-        None if same.starts_with('!') => same.replacen('!', "", 1),
-        None => format!("!{same}"),
+    let is_default_expr = is_default(field);
+    match is_default_expr.strip_suffix(".is_none()") {
+        Some(access) => format!("{access}.is_some()"),
+        None if is_default_expr.contains(" == ") => is_default_expr.replacen(" == ", " != ", 1),
+        None if is_default_expr.starts_with('!') => is_default_expr.replacen('!', "", 1),
+        None => format!("!{is_default_expr}"),
     }
 }
 
@@ -161,37 +161,44 @@ fn has_length(ty: &Type) -> bool {
 }
 
 /// An expression that reads the field.
-pub(super) fn read(field: &Field, at: Place<'_>, element_min: usize) -> String {
-    let plain = read_plain(&field.ty, at, element_min, false);
+pub(super) fn read(field: &Field, ctx: FieldContext<'_>, element_min_bytes: usize) -> String {
+    let plain = read_plain(&field.ty, ctx, element_min_bytes, false);
     if !is_option(field) {
         return plain;
     }
     let nullable = match &field.ty {
         Type::Struct(_) => {
-            let present = if at.in_tag { "tag_present" } else { "present" };
+            let present = if ctx.in_tag { "tag_present" } else { "present" };
             format!("if r.{present}()? {{ Some({plain}) }} else {{ None }}")
         }
-        ty => read_plain(ty, at, element_min, true),
+        ty => read_plain(ty, ctx, element_min_bytes, true),
     };
-    match field.nullable.test(at.versions) {
-        Test::Always => nullable,
-        Test::Never => format!("Some({plain})"),
-        Test::When(when) => format!("if {when} {{ {nullable} }} else {{ Some({plain}) }}"),
+    match field.nullable.condition(ctx.versions) {
+        Condition::Always => nullable,
+        Condition::Never => format!("Some({plain})"),
+        Condition::When(condition) => {
+            format!("if {condition} {{ {nullable} }} else {{ Some({plain}) }}")
+        }
     }
 }
 
-fn read_plain(ty: &Type, at: Place<'_>, element_min: usize, nullable: bool) -> String {
-    let flex = at.flex;
+fn read_plain(
+    ty: &Type,
+    ctx: FieldContext<'_>,
+    element_min_bytes: usize,
+    nullable: bool,
+) -> String {
+    let flex = ctx.flex;
     let opt = if nullable { "_opt" } else { "" };
     match ty {
         Type::Struct(name) => format!("{name}::read(r, v)?"),
         Type::Array(element) => {
-            let each = match &**element {
+            let read_element = match &**element {
                 Type::Struct(name) => format!("|r| {name}::read(r, v)"),
                 ty if has_length(ty) => format!("|r| r.{}({flex})", method(ty)),
                 ty => format!("Reader::{}", method(ty)),
             };
-            format!("r.array{opt}({flex}, {element_min}, {each})?")
+            format!("r.array{opt}({flex}, {element_min_bytes}, {read_element})?")
         }
         ty if has_length(ty) => format!("r.{}{opt}({flex})?", method(ty)),
         ty => format!("r.{}()?", method(ty)),
@@ -199,33 +206,43 @@ fn read_plain(ty: &Type, at: Place<'_>, element_min: usize, nullable: bool) -> S
 }
 
 /// A statement that writes the field.
-pub(super) fn write(field: &Field, at: Place<'_>) -> String {
-    let this = format!("self.{}", names::field(&field.name));
+pub(super) fn write(field: &Field, ctx: FieldContext<'_>) -> String {
+    let access = format!("self.{}", names::field(&field.name));
     if !is_option(field) {
-        return write_plain(&field.ty, at, &this, &format!("&{this}"), "");
+        return write_plain(&field.ty, ctx, &access, &format!("&{access}"), "");
     }
-    let required =
-        format!("required({this}.as_ref(), {}, v)?", super::field_label(at.of, &field.name));
-    let plain = write_plain(&field.ty, at, &required, &required, "");
+    let required = format!(
+        "required({access}.as_ref(), {}, v)?",
+        super::field_label(ctx.struct_name, &field.name)
+    );
+    let plain = write_plain(&field.ty, ctx, &required, &required, "");
     let nullable = match &field.ty {
         Type::Struct(_) => {
-            let present = if at.in_tag { "tag_present" } else { "present" };
-            format!("w.{present}({this}.is_some()); if let Some(x) = &{this} {{ x.write(w, v)?; }}")
+            let present = if ctx.in_tag { "tag_present" } else { "present" };
+            format!(
+                "w.{present}({access}.is_some()); if let Some(x) = &{access} {{ x.write(w, v)?; }}"
+            )
         }
-        ty => write_plain(ty, at, &this, &format!("{this}.as_ref()"), "_opt"),
+        ty => write_plain(ty, ctx, &access, &format!("{access}.as_ref()"), "_opt"),
     };
-    match field.nullable.test(at.versions) {
-        Test::Always => nullable,
-        Test::Never => plain,
-        Test::When(when) => format!("if {when} {{ {nullable} }} else {{ {plain} }}"),
+    match field.nullable.condition(ctx.versions) {
+        Condition::Always => nullable,
+        Condition::Never => plain,
+        Condition::When(condition) => format!("if {condition} {{ {nullable} }} else {{ {plain} }}"),
     }
 }
 
 /// `this` is the value (a place), `borrowed` an expression that borrows it.
-fn write_plain(ty: &Type, at: Place<'_>, this: &str, borrowed: &str, opt: &str) -> String {
-    let flex = at.flex;
+fn write_plain(
+    ty: &Type,
+    ctx: FieldContext<'_>,
+    access: &str,
+    borrowed: &str,
+    opt: &str,
+) -> String {
+    let flex = ctx.flex;
     match ty {
-        Type::Struct(_) => format!("{this}.write(w, v)?;"),
+        Type::Struct(_) => format!("{access}.write(w, v)?;"),
         Type::Array(element) => match &**element {
             Type::Struct(_) => format!("w.array{opt}({flex}, {borrowed}, |w, x| x.write(w, v))?;"),
             ty if has_length(ty) => {
@@ -234,6 +251,6 @@ fn write_plain(ty: &Type, at: Place<'_>, this: &str, borrowed: &str, opt: &str) 
             ty => format!("w.plain{opt}({flex}, {borrowed}, Writer::{})?;", method(ty)),
         },
         ty if has_length(ty) => format!("w.{}{opt}({flex}, {borrowed})?;", method(ty)),
-        ty => format!("w.{}({this});", method(ty)),
+        ty => format!("w.{}({access});", method(ty)),
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::{ClassicGroup, JoinTimer};
 use crate::Now;
-use crate::group::protocol::Step;
+use crate::group::protocol::StepContext;
 use crate::group::{
     GroupError, GroupState, HeartbeatRequest, JoinReply, LeaveReply, LeaveRequest, LeavingMember,
     Reply,
@@ -13,8 +13,8 @@ use crate::group::{
 
 /// What is due in a group.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Due {
-    Pending(Arc<str>),
+enum Timeout {
+    PendingMember(Arc<str>),
     Session(Arc<str>),
     Join,
     Sync,
@@ -48,24 +48,24 @@ impl ClassicGroup {
         let member = self.members.get_mut(id).expect("the caller has looked it up");
         member.deadline = now.after(member.session_timeout);
         let deadline = member.deadline;
-        self.header.arm(deadline);
+        self.header.schedule_wakeup(deadline);
     }
 
     pub(in crate::group) fn leave(
         &mut self,
         request: &LeaveRequest,
-        step: &mut Step<'_>,
+        step: &mut StepContext<'_>,
     ) -> LeaveReply {
         let mut members = Vec::with_capacity(request.members.len());
-        let before = self.members.len();
+        let previous_count = self.members.len();
         for leaving in &request.members {
-            let left = self.leave_one(leaving, step);
-            members.push((leaving.clone(), left.err()));
+            let result = self.leave_member(leaving, step);
+            members.push((leaving.clone(), result.err()));
         }
         let (any_left, member_left) = (
             members.iter().any(|(_, error)| error.is_none()),
             // Who was only about to join had nothing that others could be given.
-            self.members.len() < before,
+            self.members.len() < previous_count,
         );
         if any_left {
             match self.state {
@@ -79,37 +79,38 @@ impl ClassicGroup {
         LeaveReply { error: None, members }
     }
 
-    fn leave_one(
+    fn leave_member(
         &mut self,
         leaving: &LeavingMember,
-        step: &mut Step<'_>,
+        step: &mut StepContext<'_>,
     ) -> Result<(), GroupError> {
         let instance_id = leaving.instance_id.as_deref();
         if leaving.member_id.is_empty() {
             // An administrator removes a static member.
-            let holder = instance_id.and_then(|instance_id| self.static_members.get(instance_id));
-            let holder = holder.cloned().ok_or(GroupError::UnknownMemberId)?;
-            self.drop_member(&holder, step);
+            let static_member_id =
+                instance_id.and_then(|instance_id| self.static_members.get(instance_id));
+            let static_member_id = static_member_id.cloned().ok_or(GroupError::UnknownMemberId)?;
+            self.evict_member(&static_member_id, step);
         } else if !self.header.remove_pending(&leaving.member_id) {
             self.check_member(&leaving.member_id, instance_id, None)?;
-            self.drop_member(&leaving.member_id, step);
+            self.evict_member(&leaving.member_id, step);
         }
         Ok(())
     }
 
     /// Removes a member; what it has parked is answered `UNKNOWN_MEMBER_ID`, so that a client that is
     /// still there joins anew.
-    pub(in crate::group) fn drop_member(&mut self, id: &str, step: &mut Step<'_>) {
+    pub(in crate::group) fn evict_member(&mut self, id: &str, step: &mut StepContext<'_>) {
         let error = GroupError::UnknownMemberId;
-        self.answer_join(id, JoinReply::refused(error, Arc::from("")), step);
-        let Some(mut member) = self.remove(id) else { return };
-        if let Some(parked) = member.syncing.take() {
-            step.reply(parked, Reply::Sync(Err(error)));
+        self.reply_to_join(id, JoinReply::error(error, Arc::from("")), step);
+        let Some(mut member) = self.remove_member(id) else { return };
+        if let Some(sync_token) = member.awaiting_sync.take() {
+            step.reply(sync_token, Reply::Sync(Err(error)));
         }
     }
 
     /// Starts the timers of members that came from the log.
-    pub(in crate::group) fn start_sessions(&mut self, step: &mut Step<'_>) {
+    pub(in crate::group) fn start_sessions(&mut self, step: &mut StepContext<'_>) {
         let ids: Vec<_> = self.members.keys().cloned().collect();
         for id in ids {
             self.renew_session(&id, step.now);
@@ -121,58 +122,65 @@ impl ClassicGroup {
 
     /// For so long nobody could be served: all that is due comes so much later. A session that was kept up all the same
     /// does not become longer than it is.
-    pub(in crate::group) fn put_off(&mut self, pause: Duration, now: Now) {
+    pub(in crate::group) fn extend_deadlines(&mut self, pause: Duration, now: Now) {
         for member in self.members.values_mut() {
-            let later = member.deadline.saturating_add(pause);
-            let whole = now.after(member.session_timeout);
-            member.deadline = if member.is_new { later } else { later.min(whole) };
+            let extended = member.deadline.saturating_add(pause);
+            let full_session = now.after(member.session_timeout);
+            member.deadline = if member.is_new { extended } else { extended.min(full_session) };
         }
         let join_timer = self.join_timer.as_mut().map(JoinTimer::at_mut);
-        let others =
+        let other_deadlines =
             self.header.pending.values_mut().chain(&mut self.sync_deadline).chain(join_timer);
-        for at in others {
-            *at = at.saturating_add(pause);
+        for deadline in other_deadlines {
+            *deadline = deadline.saturating_add(pause);
         }
-        self.header.wake = self.earliest();
+        self.header.wake = self.earliest_deadline();
     }
 
     /// Does all that is due, in the order of the deadlines, then finds out when to wake next.
-    pub(in crate::group) fn on_time(&mut self, step: &mut Step<'_>) {
-        for (_, due) in self.due(step.now.tick) {
-            match due {
-                Due::Pending(id) => {
+    pub(in crate::group) fn run_expired_timers(&mut self, step: &mut StepContext<'_>) {
+        for (_, timeout) in self.expired_timeouts(step.now.tick) {
+            match timeout {
+                Timeout::PendingMember(id) => {
                     self.header.remove_pending(&id);
                     self.complete_if_all_joined(step);
                 }
-                Due::Session(id) => self.on_session_end(&id, step),
-                Due::Join => {
+                Timeout::Session(id) => self.on_session_timeout(&id, step),
+                Timeout::Join => {
                     if let Some(timer) = self.join_timer.filter(|t| t.at() <= step.now.tick) {
                         self.on_join_timer(timer, step);
                     }
                 }
-                Due::Sync => {
+                Timeout::Sync => {
                     if self.sync_deadline.is_some_and(|at| at <= step.now.tick) {
                         self.on_sync_timeout(step);
                     }
                 }
             }
         }
-        self.header.wake = self.earliest();
+        self.header.wake = self.earliest_deadline();
     }
 
-    fn due(&self, tick: Duration) -> Vec<(Duration, Due)> {
-        let mut due: Vec<(Duration, Due)> = Vec::new();
-        due.extend(self.header.pending.iter().map(|(id, at)| (*at, Due::Pending(Arc::clone(id)))));
+    fn expired_timeouts(&self, tick: Duration) -> Vec<(Duration, Timeout)> {
+        let mut expired: Vec<(Duration, Timeout)> = Vec::new();
+        expired.extend(
+            self.header
+                .pending
+                .iter()
+                .map(|(id, at)| (*at, Timeout::PendingMember(Arc::clone(id)))),
+        );
         let expiring = self.members.values().filter(|member| member.may_expire());
-        due.extend(expiring.map(|member| (member.deadline, Due::Session(Arc::clone(&member.id)))));
-        due.extend(self.join_timer.map(|timer| (timer.at(), Due::Join)));
-        due.extend(self.sync_deadline.map(|at| (at, Due::Sync)));
-        due.retain(|(at, _)| *at <= tick);
-        due.sort();
-        due
+        expired.extend(
+            expiring.map(|member| (member.deadline, Timeout::Session(Arc::clone(&member.id)))),
+        );
+        expired.extend(self.join_timer.map(|timer| (timer.at(), Timeout::Join)));
+        expired.extend(self.sync_deadline.map(|at| (at, Timeout::Sync)));
+        expired.retain(|(at, _)| *at <= tick);
+        expired.sort();
+        expired
     }
 
-    fn earliest(&self) -> Option<Duration> {
+    fn earliest_deadline(&self) -> Option<Duration> {
         let expiring = self.members.values().filter(|member| member.may_expire());
         expiring
             .map(|member| member.deadline)
@@ -182,15 +190,15 @@ impl ClassicGroup {
             .min()
     }
 
-    fn on_session_end(&mut self, id: &Arc<str>, step: &mut Step<'_>) {
-        let ended = self
+    fn on_session_timeout(&mut self, id: &Arc<str>, step: &mut StepContext<'_>) {
+        let has_expired = self
             .members
             .get(id)
             .is_some_and(|member| member.may_expire() && member.deadline <= step.now.tick);
-        if !ended {
+        if !has_expired {
             return;
         }
-        self.drop_member(id, step);
+        self.evict_member(id, step);
         match self.state {
             GroupState::Stable | GroupState::CompletingRebalance => self.prepare_rebalance(step),
             GroupState::PreparingRebalance => self.complete_if_all_joined(step),
@@ -199,17 +207,17 @@ impl ClassicGroup {
     }
 
     /// Even an initial rebalance ends here: whoever was waited for is gone.
-    fn complete_if_all_joined(&mut self, step: &mut Step<'_>) {
+    fn complete_if_all_joined(&mut self, step: &mut StepContext<'_>) {
         if self.state == GroupState::PreparingRebalance && self.all_joined() {
             self.complete_join(step);
         }
     }
 
     /// Members that joined but never synced hold the others up: they are out.
-    fn on_sync_timeout(&mut self, step: &mut Step<'_>) {
+    fn on_sync_timeout(&mut self, step: &mut StepContext<'_>) {
         self.sync_deadline = None;
-        for id in std::mem::take(&mut self.unsynced) {
-            self.drop_member(&id, step);
+        for id in std::mem::take(&mut self.pending_sync_members) {
+            self.evict_member(&id, step);
         }
         self.prepare_rebalance(step);
     }
@@ -222,12 +230,12 @@ mod tests {
     use super::*;
     use crate::group::{Effects, GroupConfig, Groups, JoinRequest, Request, Token};
 
-    fn at(seconds: u64) -> Now {
+    fn time_at(seconds: u64) -> Now {
         Now { wall_ms: 0, tick: Duration::from_secs(seconds) }
     }
 
     #[test]
-    fn what_was_due_while_nobody_could_be_served_comes_later() {
+    fn deadlines_are_extended_by_a_pause() {
         let delay = Duration::ZERO;
         let config = GroupConfig { initial_rebalance_delay: delay, ..GroupConfig::default() };
         let mut groups = Groups::new(config);
@@ -245,17 +253,17 @@ mod tests {
                 protocols: vec![(Arc::from("range"), Bytes::new())],
                 require_member_id,
                 supports_skip_assignment: true,
-                fresh_id: u128::from(id),
-                room_bytes: usize::MAX,
+                random_id: u128::from(id),
+                available_bytes: usize::MAX,
             };
-            let effects = groups.step(Token(id), Request::Join(request), at(0));
+            let effects = groups.step(Token(id), Request::Join(request), time_at(0));
             assert_eq!(effects.replies.len(), 1);
         }
-        groups.put_off(Duration::from_secs(100), at(104));
-        assert_eq!(groups.tick(at(109)), Effects::default());
-        assert_eq!(groups.next_deadline(), Some(at(110).tick));
+        groups.extend_deadlines(Duration::from_secs(100), time_at(104));
+        assert_eq!(groups.tick(time_at(109)), Effects::default());
+        assert_eq!(groups.next_deadline(), Some(time_at(110).tick));
         // Nobody is waited for longer than for a session.
-        groups.put_off(Duration::from_secs(100), at(109));
-        assert_eq!(groups.next_deadline(), Some(at(119).tick));
+        groups.extend_deadlines(Duration::from_secs(100), time_at(109));
+        assert_eq!(groups.next_deadline(), Some(time_at(119).tick));
     }
 }

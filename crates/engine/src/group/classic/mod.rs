@@ -16,11 +16,12 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::header::GroupHeader;
-use super::protocol::Step;
+use super::protocol::StepContext;
 use super::records::{GroupSnapshot, MemberSnapshot};
 use super::reset::Reset;
 use super::{
-    Description, GroupError, GroupState, JoinReply, JoinedMember, MemberDescription, Reply, Token,
+    GroupDescription, GroupError, GroupState, JoinReply, JoinedMember, MemberDescription, Reply,
+    Token,
 };
 use crate::Now;
 
@@ -40,48 +41,49 @@ pub(super) struct Member {
     pub(super) protocols: Vec<(Arc<str>, Bytes)>,
     pub(super) assignment: Bytes,
     /// Its parked JoinGroup.
-    pub(super) joining: Option<Token>,
+    pub(super) awaiting_join: Option<Token>,
     /// Its parked SyncGroup.
-    pub(super) syncing: Option<Token>,
+    pub(super) awaiting_sync: Option<Token>,
     /// It has not seen a JoinGroup answer yet, so it cannot send heartbeats.
     pub(super) is_new: bool,
     /// It has not joined since it came from the log, which keeps one of the protocols that it knows.
     pub(super) is_restored: bool,
     /// Nothing was heard of it since it came from the log.
-    pub(super) is_silent: bool,
+    pub(super) awaiting_contact: bool,
     /// When it is taken for dead.
     pub(super) deadline: Duration,
     /// Counts members in the order they came: the oldest leads.
-    pub(super) order: u64,
+    pub(super) join_order: u64,
 }
 
 impl Member {
     /// A member that waits for an answer of ours is not expected to send heartbeats, except one that
     /// never got an answer: its client may be gone.
     pub(super) fn may_expire(&self) -> bool {
-        self.is_new || (self.joining.is_none() && self.syncing.is_none())
+        self.is_new || (self.awaiting_join.is_none() && self.awaiting_sync.is_none())
     }
 
     /// What it takes in memory, about.
     pub(super) fn bytes(&self) -> usize {
-        let instance = self.instance_id.as_deref().map_or(0, str::len);
-        let texts = self.id.len() + instance + self.client_id.len() + self.client_host.len();
-        MEMBER_BYTES + texts + offered_bytes(&self.protocols) + self.assignment.len()
+        let instance_id_bytes = self.instance_id.as_deref().map_or(0, str::len);
+        let string_bytes =
+            self.id.len() + instance_id_bytes + self.client_id.len() + self.client_host.len();
+        MEMBER_BYTES + string_bytes + protocols_bytes(&self.protocols) + self.assignment.len()
     }
 
-    fn knows(&self, protocol: &str) -> bool {
+    fn supports_protocol(&self, protocol: &str) -> bool {
         self.protocols.iter().any(|(name, _)| **name == *protocol)
     }
 
     /// Its metadata for `protocol`, empty if it does not know it.
     pub(super) fn metadata(&self, protocol: Option<&str>) -> Bytes {
-        let found = self.protocols.iter().find(|(name, _)| Some(&**name) == protocol);
-        found.map(|(_, metadata)| metadata.clone()).unwrap_or_default()
+        let entry = self.protocols.iter().find(|(name, _)| Some(&**name) == protocol);
+        entry.map(|(_, metadata)| metadata.clone()).unwrap_or_default()
     }
 }
 
 /// How much a member offers.
-pub(super) fn offered_bytes(protocols: &[(Arc<str>, Bytes)]) -> usize {
+pub(super) fn protocols_bytes(protocols: &[(Arc<str>, Bytes)]) -> usize {
     protocols.iter().map(|(name, metadata)| name.len() + metadata.len()).sum()
 }
 
@@ -114,7 +116,7 @@ pub(super) struct ClassicGroup {
     pub(super) header: GroupHeader,
     pub(super) state: GroupState,
     /// The state before; tells an initial rebalance from others.
-    pub(super) came_from_empty: bool,
+    pub(super) is_initial_rebalance: bool,
     /// The generation is still the one that was loaded from the log.
     pub(super) is_restored: bool,
     /// `None` for a group that only stores offsets.
@@ -128,21 +130,21 @@ pub(super) struct ClassicGroup {
     /// Instance id to member id.
     pub(super) static_members: BTreeMap<Arc<str>, Arc<str>>,
     /// Members of this generation that have not synced yet.
-    pub(super) unsynced: BTreeSet<Arc<str>>,
+    pub(super) pending_sync_members: BTreeSet<Arc<str>>,
     /// Until when they may.
     pub(super) sync_deadline: Option<Duration>,
     pub(super) join_timer: Option<JoinTimer>,
     /// A member came during the initial rebalance.
     pub(super) new_member_added: bool,
     /// What the members read; `None` if that cannot be known.
-    pub(super) subscribed: Option<BTreeSet<Arc<str>>>,
+    pub(super) subscribed_topics: Option<BTreeSet<Arc<str>>>,
     /// Estimated memory of the members.
     member_bytes: usize,
     /// How many members have a parked join.
     joining: usize,
     /// How many members know a protocol.
-    supported: BTreeMap<Arc<str>, usize>,
-    next_order: u64,
+    protocol_counts: BTreeMap<Arc<str>, usize>,
+    next_join_order: u64,
 }
 
 impl ClassicGroup {
@@ -150,7 +152,7 @@ impl ClassicGroup {
         Self {
             header,
             state: GroupState::Empty,
-            came_from_empty: false,
+            is_initial_rebalance: false,
             is_restored: false,
             protocol_type: None,
             protocol: None,
@@ -158,15 +160,15 @@ impl ClassicGroup {
             state_since_ms: None,
             members: BTreeMap::new(),
             static_members: BTreeMap::new(),
-            unsynced: BTreeSet::new(),
+            pending_sync_members: BTreeSet::new(),
             sync_deadline: None,
             join_timer: None,
             new_member_added: false,
-            subscribed: None,
+            subscribed_topics: None,
             member_bytes: 0,
             joining: 0,
-            supported: BTreeMap::new(),
-            next_order: 0,
+            protocol_counts: BTreeMap::new(),
+            next_join_order: 0,
         }
     }
 
@@ -182,7 +184,7 @@ impl ClassicGroup {
             "a group goes from {} to {to} never",
             self.state
         );
-        self.came_from_empty = self.state == Empty;
+        self.is_initial_rebalance = self.state == Empty;
         self.state = to;
         self.state_since_ms = Some(now.wall_ms);
     }
@@ -190,13 +192,13 @@ impl ClassicGroup {
     // Members.
 
     /// Takes a member in. The first one gives the group its protocol type and leads it.
-    pub(super) fn add(&mut self, mut member: Member, protocol_type: &Arc<str>) {
+    pub(super) fn insert_member(&mut self, mut member: Member, protocol_type: &Arc<str>) {
         if self.members.is_empty() {
             self.protocol_type = Some(Arc::clone(protocol_type));
         }
         if let Some(instance) = &member.instance_id {
-            let before = self.static_members.insert(Arc::clone(instance), Arc::clone(&member.id));
-            assert!(before.is_none(), "an instance id names one member");
+            let previous = self.static_members.insert(Arc::clone(instance), Arc::clone(&member.id));
+            assert!(previous.is_none(), "an instance id names one member");
         }
         if self.leader.is_none() {
             self.leader = Some(Arc::clone(&member.id));
@@ -204,82 +206,83 @@ impl ClassicGroup {
         self.header.remove_pending(&member.id);
         self.member_bytes += member.bytes();
         self.count_protocols(&member.protocols, true);
-        self.joining += usize::from(member.joining.is_some());
-        member.order = self.next_order;
-        self.next_order += 1;
-        self.header.arm(member.deadline);
-        let before = self.members.insert(Arc::clone(&member.id), member);
-        assert!(before.is_none(), "a member id names one member");
+        self.joining += usize::from(member.awaiting_join.is_some());
+        member.join_order = self.next_join_order;
+        self.next_join_order += 1;
+        self.header.schedule_wakeup(member.deadline);
+        let previous = self.members.insert(Arc::clone(&member.id), member);
+        assert!(previous.is_none(), "a member id names one member");
     }
 
     /// Takes a member out and returns it with what is parked; another leads if it led.
-    pub(super) fn remove(&mut self, id: &str) -> Option<Member> {
+    pub(super) fn remove_member(&mut self, id: &str) -> Option<Member> {
         self.header.remove_pending(id);
-        self.unsynced.remove(id);
+        self.pending_sync_members.remove(id);
         let member = self.members.remove(id)?;
         self.member_bytes -= member.bytes();
         self.count_protocols(&member.protocols, false);
-        self.joining -= usize::from(member.joining.is_some());
+        self.joining -= usize::from(member.awaiting_join.is_some());
         if let Some(instance) = &member.instance_id {
             self.static_members.remove(instance);
         }
         if self.is_leader(id) {
-            let oldest = self.members.values().min_by_key(|member| member.order);
+            let oldest = self.members.values().min_by_key(|member| member.join_order);
             self.leader = oldest.map(|member| Arc::clone(&member.id));
         }
         Some(member)
     }
 
     /// Gives a static member another id, because another process joins in its place; all else stays.
-    pub(super) fn rename(&mut self, from: &str, to: &Arc<str>) {
-        let mut member = self.members.remove(from).expect("the instance id names a member");
+    pub(super) fn replace_member_id(&mut self, old_id: &str, new_id: &Arc<str>) {
+        let mut member = self.members.remove(old_id).expect("the instance id names a member");
         assert!(
-            member.joining.is_none() && member.syncing.is_none(),
+            member.awaiting_join.is_none() && member.awaiting_sync.is_none(),
             "the old holder was answered"
         );
-        self.member_bytes = self.member_bytes - from.len() + to.len();
-        member.id = Arc::clone(to);
+        self.member_bytes = self.member_bytes - old_id.len() + new_id.len();
+        member.id = Arc::clone(new_id);
         member.is_new = false;
         member.is_restored = false;
-        member.is_silent = false;
-        if self.is_leader(from) {
-            self.leader = Some(Arc::clone(to));
+        member.awaiting_contact = false;
+        if self.is_leader(old_id) {
+            self.leader = Some(Arc::clone(new_id));
         }
-        if self.unsynced.remove(from) {
-            self.unsynced.insert(Arc::clone(to));
+        if self.pending_sync_members.remove(old_id) {
+            self.pending_sync_members.insert(Arc::clone(new_id));
         }
         let instance = member.instance_id.clone().expect("only static members are renamed");
-        self.static_members.insert(instance, Arc::clone(to));
-        self.members.insert(Arc::clone(to), member);
+        self.static_members.insert(instance, Arc::clone(new_id));
+        self.members.insert(Arc::clone(new_id), member);
     }
 
     pub(super) fn set_protocols(&mut self, id: &str, protocols: Vec<(Arc<str>, Bytes)>) {
         let member = self.members.get_mut(id).expect("the caller has looked it up");
-        let before = std::mem::replace(&mut member.protocols, protocols);
-        let after = member.protocols.clone();
-        self.member_bytes = self.member_bytes - offered_bytes(&before) + offered_bytes(&after);
-        self.count_protocols(&before, false);
-        self.count_protocols(&after, true);
+        let old_protocols = std::mem::replace(&mut member.protocols, protocols);
+        let new_protocols = member.protocols.clone();
+        self.member_bytes =
+            self.member_bytes - protocols_bytes(&old_protocols) + protocols_bytes(&new_protocols);
+        self.count_protocols(&old_protocols, false);
+        self.count_protocols(&new_protocols, true);
     }
 
     /// Gives each member its part of an assignment; nothing to those that are not named.
     pub(super) fn assign(&mut self, mut assignments: BTreeMap<Arc<str>, Bytes>) {
         for member in self.members.values_mut() {
-            let given = assignments.remove(&member.id).unwrap_or_default();
-            self.member_bytes = self.member_bytes - member.assignment.len() + given.len();
-            member.assignment = given;
+            let assignment = assignments.remove(&member.id).unwrap_or_default();
+            self.member_bytes = self.member_bytes - member.assignment.len() + assignment.len();
+            member.assignment = assignment;
         }
     }
 
-    fn count_protocols(&mut self, protocols: &[(Arc<str>, Bytes)], more: bool) {
+    fn count_protocols(&mut self, protocols: &[(Arc<str>, Bytes)], increment: bool) {
         for (name, _) in protocols {
-            let count = self.supported.entry(Arc::clone(name)).or_default();
-            if more {
+            let count = self.protocol_counts.entry(Arc::clone(name)).or_default();
+            if increment {
                 *count += 1;
             } else {
                 *count -= 1;
                 if *count == 0 {
-                    self.supported.remove(name);
+                    self.protocol_counts.remove(name);
                 }
             }
         }
@@ -300,17 +303,19 @@ impl ClassicGroup {
         generation: Option<i32>,
     ) -> Result<(), GroupError> {
         if let Some(instance_id) = instance_id {
-            let holder = self.static_members.get(instance_id).ok_or(GroupError::UnknownMemberId)?;
-            if **holder != *id {
-                let fence = self
+            let current_id =
+                self.static_members.get(instance_id).ok_or(GroupError::UnknownMemberId)?;
+            if **current_id != *id {
+                let fenced_generation = self
                     .header
                     .resets
                     .last()
                     .map(|reset| reset.generation)
                     .max(self.header.fenced_below);
-                let dropped =
-                    generation.zip(fence).is_some_and(|(generation, fence)| generation < fence);
-                return Err(if dropped || self.members[holder].is_silent {
+                let removed_by_reset = generation
+                    .zip(fenced_generation)
+                    .is_some_and(|(generation, fenced_generation)| generation < fenced_generation);
+                return Err(if removed_by_reset || self.members[current_id].awaiting_contact {
                     GroupError::UnknownMemberId
                 } else {
                     GroupError::FencedInstanceId
@@ -318,7 +323,7 @@ impl ClassicGroup {
             }
         }
         let member = self.members.get_mut(id).ok_or(GroupError::UnknownMemberId)?;
-        member.is_silent = false;
+        member.awaiting_contact = false;
         Ok(())
     }
 
@@ -329,7 +334,7 @@ impl ClassicGroup {
     // Parked requests.
 
     /// How many joins are parked.
-    pub(super) fn joining(&self) -> usize {
+    pub(super) fn num_awaiting_join(&self) -> usize {
         self.joining
     }
 
@@ -339,21 +344,21 @@ impl ClassicGroup {
 
     /// Parks a join. A join of this member that was parked already is told to come again: its client
     /// has given up on it.
-    pub(super) fn park_join(&mut self, id: &str, token: Token, step: &mut Step<'_>) {
-        self.answer_join(
+    pub(super) fn set_awaiting_join(&mut self, id: &str, token: Token, step: &mut StepContext<'_>) {
+        self.reply_to_join(
             id,
-            JoinReply::refused(GroupError::RebalanceInProgress, Arc::from(id)),
+            JoinReply::error(GroupError::RebalanceInProgress, Arc::from(id)),
             step,
         );
         let member = self.members.get_mut(id).expect("the caller has looked it up");
-        member.joining = Some(token);
+        member.awaiting_join = Some(token);
         self.joining += 1;
     }
 
     /// Answers a member's parked join, if there is one.
-    pub(super) fn answer_join(&mut self, id: &str, reply: JoinReply, step: &mut Step<'_>) {
-        let parked = self.members.get_mut(id).and_then(|member| member.joining.take());
-        if let Some(token) = parked {
+    pub(super) fn reply_to_join(&mut self, id: &str, reply: JoinReply, step: &mut StepContext<'_>) {
+        let join_token = self.members.get_mut(id).and_then(|member| member.awaiting_join.take());
+        if let Some(token) = join_token {
             self.joining -= 1;
             step.reply(token, Reply::Join(reply));
         }
@@ -362,9 +367,9 @@ impl ClassicGroup {
     // Protocols.
 
     /// Whether a member of this type and protocols fits in, at this place.
-    pub(super) fn supports(
+    pub(super) fn supports_protocols(
         &self,
-        place: &str,
+        member_id: &str,
         protocol_type: &str,
         protocols: &[(Arc<str>, Bytes)],
     ) -> bool {
@@ -372,30 +377,36 @@ impl ClassicGroup {
             return !protocol_type.is_empty() && !protocols.is_empty();
         }
         // The asker knows what it offers, whatever the log has kept of that.
-        let restored = self.members.get(place).filter(|member| member.is_restored);
-        let fits = |name: &str| {
-            let learns = restored.is_some_and(|member| !member.knows(name));
-            self.count_of(name) + usize::from(learns) == self.members.len()
+        let restored = self.members.get(member_id).filter(|member| member.is_restored);
+        let is_common = |name: &str| {
+            let newly_supported = restored.is_some_and(|member| !member.supports_protocol(name));
+            self.support_count(name) + usize::from(newly_supported) == self.members.len()
         };
         self.protocol_type.as_deref() == Some(protocol_type)
-            && protocols.iter().any(|(name, _)| fits(name))
+            && protocols.iter().any(|(name, _)| is_common(name))
     }
 
     /// Whether one of these protocols may be known to all: members that came from the log have yet to tell.
-    pub(super) fn may_fit(&self, protocol_type: &str, protocols: &[(Arc<str>, Bytes)]) -> bool {
-        let may_know = |member: &Member, name: &str| member.is_restored || member.knows(name);
-        let may_all = |name: &str| self.members.values().all(|member| may_know(member, name));
+    pub(super) fn may_support_protocols(
+        &self,
+        protocol_type: &str,
+        protocols: &[(Arc<str>, Bytes)],
+    ) -> bool {
+        let may_support =
+            |member: &Member, name: &str| member.is_restored || member.supports_protocol(name);
+        let may_be_common =
+            |name: &str| self.members.values().all(|member| may_support(member, name));
         self.protocol_type.as_deref() == Some(protocol_type)
-            && protocols.iter().any(|(name, _)| may_all(name))
+            && protocols.iter().any(|(name, _)| may_be_common(name))
     }
 
     /// How many members know a protocol.
-    fn count_of(&self, protocol: &str) -> usize {
-        self.supported.get(protocol).copied().unwrap_or_default()
+    fn support_count(&self, protocol: &str) -> usize {
+        self.protocol_counts.get(protocol).copied().unwrap_or_default()
     }
 
-    fn known_to_all(&self, protocol: &str) -> bool {
-        self.count_of(protocol) == self.members.len()
+    fn is_supported_by_all(&self, protocol: &str) -> bool {
+        self.support_count(protocol) == self.members.len()
     }
 
     /// The protocol that most members like best among those that all know. Among equals, the one that
@@ -403,15 +414,17 @@ impl ClassicGroup {
     pub(super) fn select_protocol(&self) -> Arc<str> {
         let mut votes: BTreeMap<&Arc<str>, usize> = BTreeMap::new();
         for member in self.members.values() {
-            let favourite = member.protocols.iter().find(|(name, _)| self.known_to_all(name));
-            let (name, _) = favourite.expect("members were let in with a common protocol");
+            let preferred =
+                member.protocols.iter().find(|(name, _)| self.is_supported_by_all(name));
+            let (name, _) = preferred.expect("members were let in with a common protocol");
             *votes.entry(name).or_default() += 1;
         }
-        let most = votes.values().max().copied().unwrap_or_default();
-        let oldest = self.members.values().min_by_key(|member| member.order);
+        let max_votes = votes.values().max().copied().unwrap_or_default();
+        let oldest = self.members.values().min_by_key(|member| member.join_order);
         let oldest = oldest.expect("a protocol is chosen among members");
-        let chosen = oldest.protocols.iter().find(|(name, _)| votes.get(name) == Some(&most));
-        match chosen {
+        let selected =
+            oldest.protocols.iter().find(|(name, _)| votes.get(name) == Some(&max_votes));
+        match selected {
             Some((name, _)) => Arc::clone(name),
             None => unreachable!("what all know, the oldest knows"),
         }
@@ -423,7 +436,7 @@ impl ClassicGroup {
 
     /// Reads the members' subscriptions for the chosen protocol.
     pub(super) fn refresh_subscriptions(&mut self) {
-        self.subscribed = self.read_subscriptions();
+        self.subscribed_topics = self.read_subscriptions();
     }
 
     fn read_subscriptions(&self) -> Option<BTreeSet<Arc<str>>> {
@@ -443,18 +456,18 @@ impl ClassicGroup {
     /// The members as the leader gets them, oldest first.
     pub(super) fn joined_members(&self) -> Vec<JoinedMember> {
         let mut members: Vec<_> = self.members.values().collect();
-        members.sort_by_key(|member| member.order);
+        members.sort_by_key(|member| member.join_order);
         let protocol = self.protocol.as_deref();
-        let seen = members.into_iter().map(|member| JoinedMember {
+        let joined = members.into_iter().map(|member| JoinedMember {
             member_id: Arc::clone(&member.id),
             instance_id: member.instance_id.clone(),
             metadata: member.metadata(protocol),
         });
-        seen.collect()
+        joined.collect()
     }
 
     /// The answer to a member that is part of the current generation.
-    pub(super) fn joined(&self, id: &Arc<str>) -> JoinReply {
+    pub(super) fn join_reply(&self, id: &Arc<str>) -> JoinReply {
         JoinReply {
             error: None,
             generation: self.header.generation,
@@ -470,7 +483,7 @@ impl ClassicGroup {
     /// The group as it is stored.
     pub(super) fn snapshot(&self) -> GroupSnapshot {
         let mut members: Vec<_> = self.members.values().collect();
-        members.sort_by_key(|member| member.order);
+        members.sort_by_key(|member| member.join_order);
         let protocol = self.protocol.as_deref();
         GroupSnapshot {
             protocol_type: self.protocol_type.clone().unwrap_or_default(),
@@ -495,12 +508,12 @@ impl ClassicGroup {
     }
 
     /// Rebuilds a group from its record.
-    pub(super) fn restore(header: GroupHeader, stored: GroupSnapshot) -> Self {
-        let mut fresh = Self::new(header);
-        fresh.header.generation = stored.generation;
-        fresh.is_restored = true;
-        for member in stored.members {
-            let protocol = stored.protocol.clone().unwrap_or_default();
+    pub(super) fn restore(header: GroupHeader, snapshot: GroupSnapshot) -> Self {
+        let mut group = Self::new(header);
+        group.header.generation = snapshot.generation;
+        group.is_restored = true;
+        for member in snapshot.members {
+            let protocol = snapshot.protocol.clone().unwrap_or_default();
             let restored = Member {
                 id: member.id,
                 instance_id: member.instance_id,
@@ -510,35 +523,35 @@ impl ClassicGroup {
                 rebalance_timeout: member.rebalance_timeout,
                 protocols: vec![(protocol, member.subscription)],
                 assignment: member.assignment,
-                joining: None,
-                syncing: None,
+                awaiting_join: None,
+                awaiting_sync: None,
                 is_new: false,
                 is_restored: true,
-                is_silent: true,
+                awaiting_contact: true,
                 deadline: Duration::MAX,
-                order: 0,
+                join_order: 0,
             };
-            fresh.state = GroupState::Stable;
-            fresh.add(restored, &stored.protocol_type);
+            group.state = GroupState::Stable;
+            group.insert_member(restored, &snapshot.protocol_type);
         }
-        fresh.protocol_type =
-            Some(stored.protocol_type).filter(|protocol_type| !protocol_type.is_empty());
-        fresh.protocol = stored.protocol;
-        fresh.leader = stored.leader;
-        fresh.state_since_ms = Some(stored.state_since_ms).filter(|since| *since >= 0);
-        fresh.header.wake = None;
-        fresh.refresh_subscriptions();
-        fresh
+        group.protocol_type =
+            Some(snapshot.protocol_type).filter(|protocol_type| !protocol_type.is_empty());
+        group.protocol = snapshot.protocol;
+        group.leader = snapshot.leader;
+        group.state_since_ms = Some(snapshot.state_since_ms).filter(|since| *since >= 0);
+        group.header.wake = None;
+        group.refresh_subscriptions();
+        group
     }
 
-    pub(super) fn describe(&self) -> Description {
-        let stable = self.state == GroupState::Stable;
-        let protocol = self.protocol.as_deref().filter(|_| stable);
-        Description {
+    pub(super) fn describe(&self) -> GroupDescription {
+        let is_stable = self.state == GroupState::Stable;
+        let protocol = self.protocol.as_deref().filter(|_| is_stable);
+        GroupDescription {
             state: self.state,
             generation: self.header.generation,
             protocol_type: self.protocol_type.clone().unwrap_or_default(),
-            protocol_name: self.protocol.clone().filter(|_| stable).unwrap_or_default(),
+            protocol_name: self.protocol.clone().filter(|_| is_stable).unwrap_or_default(),
             members: self
                 .members
                 .values()
@@ -548,7 +561,7 @@ impl ClassicGroup {
                     client_id: Arc::clone(&member.client_id),
                     client_host: Arc::clone(&member.client_host),
                     metadata: member.metadata(protocol),
-                    assignment: if stable { member.assignment.clone() } else { Bytes::new() },
+                    assignment: if is_stable { member.assignment.clone() } else { Bytes::new() },
                 })
                 .collect(),
             last_reset: self.header.resets.last().map(Reset::describe),

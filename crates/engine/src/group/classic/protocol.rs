@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::ClassicGroup;
 use crate::Now;
 use crate::group::header::GroupHeader;
-use crate::group::protocol::{GroupProtocol, Step};
+use crate::group::protocol::{GroupProtocol, StepContext};
 use crate::group::{CommitRequest, GroupError, GroupState, GroupType, HeartbeatRequest};
 
 impl GroupProtocol for ClassicGroup {
@@ -38,22 +38,22 @@ impl GroupProtocol for ClassicGroup {
         self.member_bytes + self.header.pending_bytes()
     }
 
-    fn start_timers(&mut self, step: &mut Step<'_>) {
+    fn start_timers(&mut self, step: &mut StepContext<'_>) {
         self.start_sessions(step);
     }
 
-    fn extend_timers(&mut self, pause: Duration, step: &Step<'_>) {
-        self.put_off(pause, step.now);
+    fn extend_timers(&mut self, pause: Duration, step: &StepContext<'_>) {
+        self.extend_deadlines(pause, step.now);
     }
 
-    fn run_timers(&mut self, step: &mut Step<'_>) {
-        self.on_time(step);
+    fn run_timers(&mut self, step: &mut StepContext<'_>) {
+        self.run_expired_timers(step);
     }
 
     fn classic_heartbeat(
         &mut self,
         request: &HeartbeatRequest,
-        step: &Step<'_>,
+        step: &StepContext<'_>,
     ) -> Result<(), GroupError> {
         self.heartbeat(request, step.now)
     }
@@ -82,7 +82,7 @@ impl GroupProtocol for ClassicGroup {
 
     /// A group of consumers whose subscriptions cannot be decoded counts as reading every topic.
     fn reads(&self, topic: &str) -> bool {
-        match &self.subscribed {
+        match &self.subscribed_topics {
             Some(topics) => topics.contains(topic),
             None => self.uses_consumer_protocol(),
         }
@@ -95,7 +95,7 @@ impl GroupProtocol for ClassicGroup {
             (Some(_), GroupState::Empty) => Some(self.state_since_ms.unwrap_or(i64::MIN)),
             // This applies to the topics that the group no longer reads.
             (Some(_), GroupState::Stable)
-                if self.uses_consumer_protocol() && self.subscribed.is_some() =>
+                if self.uses_consumer_protocol() && self.subscribed_topics.is_some() =>
             {
                 Some(i64::MIN)
             }
@@ -104,19 +104,19 @@ impl GroupProtocol for ClassicGroup {
     }
 
     /// Pending member ids stay valid.
-    fn remove_members(&mut self, generation: i32, step: &mut Step<'_>) {
+    fn remove_members(&mut self, generation: i32, step: &mut StepContext<'_>) {
         let ids: Vec<_> = self.members.keys().cloned().collect();
         for id in ids {
-            self.drop_member(&id, step);
+            self.evict_member(&id, step);
         }
-        self.unsynced.clear();
+        self.pending_sync_members.clear();
         self.sync_deadline = None;
         self.join_timer = None;
         self.header.generation = generation;
         self.protocol = None;
         self.leader = None;
         self.state = GroupState::Empty;
-        self.came_from_empty = false;
+        self.is_initial_rebalance = false;
         self.state_since_ms = Some(step.now.wall_ms);
         self.refresh_subscriptions();
     }

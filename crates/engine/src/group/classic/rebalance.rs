@@ -12,16 +12,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::{ClassicGroup, JoinTimer};
-use crate::group::protocol::Step;
+use crate::group::protocol::StepContext;
 use crate::group::records::GroupRecord;
 use crate::group::{GroupError, GroupState};
 
 /// The least time until a join phase that nobody joined is looked at again.
-const RETRY_AT_LEAST: Duration = Duration::from_millis(100);
+const MIN_JOIN_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 impl ClassicGroup {
     /// Begins a rebalance, or ends the join phase of the one under way if all are there.
-    pub(in crate::group) fn rebalance_or_complete(&mut self, step: &mut Step<'_>) {
+    pub(in crate::group) fn rebalance_or_complete(&mut self, step: &mut StepContext<'_>) {
         if self.state == GroupState::PreparingRebalance {
             self.maybe_complete_join(step);
         } else {
@@ -30,24 +30,24 @@ impl ClassicGroup {
     }
 
     /// Ends the join phase if all are there; the initial delay is waited out all the same.
-    pub(in crate::group) fn maybe_complete_join(&mut self, step: &mut Step<'_>) {
+    pub(in crate::group) fn maybe_complete_join(&mut self, step: &mut StepContext<'_>) {
         if self.state == GroupState::PreparingRebalance
-            && !self.came_from_empty
+            && !self.is_initial_rebalance
             && self.all_joined()
         {
             self.complete_join(step);
         }
     }
 
-    pub(in crate::group) fn prepare_rebalance(&mut self, step: &mut Step<'_>) {
+    pub(in crate::group) fn prepare_rebalance(&mut self, step: &mut StepContext<'_>) {
         if self.state == GroupState::CompletingRebalance {
-            self.refuse_syncs(GroupError::RebalanceInProgress, step);
+            self.fail_pending_syncs(GroupError::RebalanceInProgress, step);
         }
-        self.unsynced.clear();
+        self.pending_sync_members.clear();
         self.sync_deadline = None;
-        let initial = self.state == GroupState::Empty;
+        let is_initial = self.state == GroupState::Empty;
         self.transition(GroupState::PreparingRebalance, step.now);
-        if initial {
+        if is_initial {
             let delay = step.config.initial_rebalance_delay;
             let remaining = self.rebalance_timeout().saturating_sub(delay);
             self.new_member_added = false;
@@ -63,69 +63,69 @@ impl ClassicGroup {
 
     fn set_join_timer(&mut self, timer: JoinTimer) {
         self.join_timer = Some(timer);
-        self.header.arm(timer.at());
+        self.header.schedule_wakeup(timer.at());
     }
 
     /// The join timer has fired.
-    pub(in crate::group) fn on_join_timer(&mut self, timer: JoinTimer, step: &mut Step<'_>) {
+    pub(in crate::group) fn on_join_timer(&mut self, timer: JoinTimer, step: &mut StepContext<'_>) {
         self.join_timer = None;
         match timer {
             JoinTimer::Initial { delay, remaining, .. }
                 if self.new_member_added && !remaining.is_zero() =>
             {
                 self.new_member_added = false;
-                let next = step.config.initial_rebalance_delay.min(remaining);
-                let at = step.now.after(next);
+                let next_delay = step.config.initial_rebalance_delay.min(remaining);
+                let at = step.now.after(next_delay);
                 let remaining = remaining.saturating_sub(delay);
-                self.set_join_timer(JoinTimer::Initial { at, delay: next, remaining });
+                self.set_join_timer(JoinTimer::Initial { at, delay: next_delay, remaining });
             }
             JoinTimer::Initial { .. } | JoinTimer::Rejoin { .. } => self.complete_join(step),
         }
     }
 
     /// Ends the join phase: dynamic members that did not come are out, the next generation begins.
-    pub(in crate::group) fn complete_join(&mut self, step: &mut Step<'_>) {
+    pub(in crate::group) fn complete_join(&mut self, step: &mut StepContext<'_>) {
         assert_eq!(self.state, GroupState::PreparingRebalance, "only a join phase can end");
         self.join_timer = None;
         let absent: Vec<_> = self
             .members
             .values()
-            .filter(|member| member.joining.is_none() && member.instance_id.is_none())
+            .filter(|member| member.awaiting_join.is_none() && member.instance_id.is_none())
             .map(|member| Arc::clone(&member.id))
             .collect();
         for id in absent {
-            self.remove(&id);
+            self.remove_member(&id);
         }
         if !self.members.is_empty() && !self.elect_joined_leader() {
             // Only static members that stay away: wait until they come or their sessions end.
-            let at = step.now.after(self.rebalance_timeout().max(RETRY_AT_LEAST));
+            let at = step.now.after(self.rebalance_timeout().max(MIN_JOIN_RETRY_DELAY));
             self.set_join_timer(JoinTimer::Rejoin { at });
             return;
         }
         self.header.generation = self.header.generation.checked_add(1).unwrap_or(0);
         self.is_restored = false;
-        self.unsynced.clear();
+        self.pending_sync_members.clear();
         if self.members.is_empty() {
             self.protocol = None;
             self.refresh_subscriptions();
             self.transition(GroupState::Empty, step.now);
-            step.records.push(GroupRecord::of_group(self));
+            step.records.push(GroupRecord::from_group(self));
         } else {
             self.protocol = Some(self.select_protocol());
             self.refresh_subscriptions();
             self.transition(GroupState::CompletingRebalance, step.now);
-            self.tell_joined(step);
+            self.send_join_replies(step);
         }
     }
 
     /// A leader that did not come gives way to the oldest member that did.
     fn elect_joined_leader(&mut self) -> bool {
         let leader = self.leader.as_ref().and_then(|leader| self.members.get(leader));
-        if leader.is_some_and(|leader| leader.joining.is_some()) {
+        if leader.is_some_and(|leader| leader.awaiting_join.is_some()) {
             return true;
         }
-        let came = self.members.values().filter(|member| member.joining.is_some());
-        match came.min_by_key(|member| member.order) {
+        let rejoined = self.members.values().filter(|member| member.awaiting_join.is_some());
+        match rejoined.min_by_key(|member| member.join_order) {
             Some(member) => {
                 self.leader = Some(Arc::clone(&member.id));
                 true
@@ -135,17 +135,17 @@ impl ClassicGroup {
     }
 
     /// Answers all joins; from now on every member has a rebalance timeout to sync.
-    fn tell_joined(&mut self, step: &mut Step<'_>) {
+    fn send_join_replies(&mut self, step: &mut StepContext<'_>) {
         let ids: Vec<_> = self.members.keys().cloned().collect();
         for id in &ids {
-            let reply = self.joined(id);
-            self.answer_join(id, reply, step);
+            let reply = self.join_reply(id);
+            self.reply_to_join(id, reply, step);
             self.members.get_mut(id).expect("it was listed").is_new = false;
             self.renew_session(id, step.now);
         }
-        self.unsynced.extend(ids);
-        let until = step.now.after(self.rebalance_timeout());
-        self.sync_deadline = Some(until);
-        self.header.arm(until);
+        self.pending_sync_members.extend(ids);
+        let deadline = step.now.after(self.rebalance_timeout());
+        self.sync_deadline = Some(deadline);
+        self.header.schedule_wakeup(deadline);
     }
 }

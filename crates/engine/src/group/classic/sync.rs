@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::ClassicGroup;
-use crate::group::protocol::Step;
+use crate::group::protocol::StepContext;
 use crate::group::records::GroupRecord;
 use crate::group::{GroupError, GroupState, Reply, SyncReply, SyncRequest, Token};
 
@@ -15,7 +15,7 @@ impl ClassicGroup {
         &mut self,
         token: Token,
         request: SyncRequest,
-        step: &mut Step<'_>,
+        step: &mut StepContext<'_>,
     ) {
         if let Err(error) = self.check_sync(&request) {
             step.reply(token, Reply::Sync(Err(error)));
@@ -29,17 +29,17 @@ impl ClassicGroup {
             GroupState::CompletingRebalance => {
                 self.mark_synced(&id);
                 let member = self.members.get_mut(&id).expect("it was checked");
-                if let Some(stale) = member.syncing.replace(token) {
+                if let Some(stale_token) = member.awaiting_sync.replace(token) {
                     // Its client has given up on it.
-                    step.reply(stale, Reply::Sync(Err(GroupError::RebalanceInProgress)));
+                    step.reply(stale_token, Reply::Sync(Err(GroupError::RebalanceInProgress)));
                 }
                 if self.is_leader(&id) {
-                    self.take_assignment(request.assignments, step);
+                    self.apply_assignment(request.assignments, step);
                 }
             }
             GroupState::Stable => {
                 self.mark_synced(&id);
-                let reply = self.assignment_of(&id);
+                let reply = self.sync_reply(&id);
                 step.reply(token, Reply::Sync(Ok(reply)));
             }
             _ => unreachable!("an empty group has no members"),
@@ -56,8 +56,11 @@ impl ClassicGroup {
         if member.generation != self.header.generation {
             return Err(GroupError::IllegalGeneration);
         }
-        let differs = |said: &Option<Arc<str>>, is: &Option<Arc<str>>| {
-            said.as_ref().zip(is.as_ref()).is_some_and(|(said, is)| said != is)
+        let differs = |requested: &Option<Arc<str>>, actual: &Option<Arc<str>>| {
+            requested
+                .as_ref()
+                .zip(actual.as_ref())
+                .is_some_and(|(requested, actual)| requested != actual)
         };
         if differs(&request.protocol_type, &self.protocol_type)
             || differs(&request.protocol_name, &self.protocol)
@@ -68,19 +71,23 @@ impl ClassicGroup {
     }
 
     fn mark_synced(&mut self, id: &str) {
-        self.unsynced.remove(id);
-        if self.unsynced.is_empty() {
+        self.pending_sync_members.remove(id);
+        if self.pending_sync_members.is_empty() {
             self.sync_deadline = None;
         }
     }
 
     /// The leader's assignment makes the generation stable; a member that it forgot gets nothing.
-    fn take_assignment(&mut self, assignments: Vec<(Arc<str>, Bytes)>, step: &mut Step<'_>) {
+    fn apply_assignment(
+        &mut self,
+        assignments: Vec<(Arc<str>, Bytes)>,
+        step: &mut StepContext<'_>,
+    ) {
         self.assign(assignments.into_iter().collect());
-        let record = GroupRecord::of_group(self);
+        let record = GroupRecord::from_group(self);
         if !record.fits(step.config) {
             // Kafka's answer to a group that its log cannot hold: everybody tries anew.
-            self.refuse_syncs(GroupError::UnknownServerError, step);
+            self.fail_pending_syncs(GroupError::UnknownServerError, step);
             self.prepare_rebalance(step);
             return;
         }
@@ -88,16 +95,16 @@ impl ClassicGroup {
         self.transition(GroupState::Stable, step.now);
         let ids: Vec<_> = self.members.keys().cloned().collect();
         for id in ids {
-            let reply = self.assignment_of(&id);
+            let reply = self.sync_reply(&id);
             let member = self.members.get_mut(&id).expect("it was listed");
-            if let Some(parked) = member.syncing.take() {
-                step.reply(parked, Reply::Sync(Ok(reply)));
+            if let Some(sync_token) = member.awaiting_sync.take() {
+                step.reply(sync_token, Reply::Sync(Ok(reply)));
                 self.renew_session(&id, step.now);
             }
         }
     }
 
-    fn assignment_of(&self, id: &str) -> SyncReply {
+    fn sync_reply(&self, id: &str) -> SyncReply {
         SyncReply {
             protocol_type: self.protocol_type.clone(),
             protocol_name: self.protocol.clone(),
@@ -106,14 +113,18 @@ impl ClassicGroup {
     }
 
     /// Ends all parked syncs with an error; assignments are void.
-    pub(in crate::group) fn refuse_syncs(&mut self, error: GroupError, step: &mut Step<'_>) {
+    pub(in crate::group) fn fail_pending_syncs(
+        &mut self,
+        error: GroupError,
+        step: &mut StepContext<'_>,
+    ) {
         assert_eq!(self.state, GroupState::CompletingRebalance, "syncs are parked only then");
         self.assign(BTreeMap::new());
         let ids: Vec<_> = self.members.keys().cloned().collect();
         for id in ids {
             let member = self.members.get_mut(&id).expect("it was listed");
-            if let Some(parked) = member.syncing.take() {
-                step.reply(parked, Reply::Sync(Err(error)));
+            if let Some(sync_token) = member.awaiting_sync.take() {
+                step.reply(sync_token, Reply::Sync(Err(error)));
                 self.renew_session(&id, step.now);
             }
         }

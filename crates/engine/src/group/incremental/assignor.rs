@@ -68,33 +68,33 @@ impl Subscriptions {
     }
 
     /// Balances the members' partition counts, and moves only as many of the `held` partitions as that needs.
-    pub(super) fn uniform(&self, mut held: Vec<Vec<Slot>>) -> Vec<Vec<Slot>> {
+    pub(super) fn uniform(&self, mut assigned: Vec<Vec<Slot>>) -> Vec<Vec<Slot>> {
         let mut is_free: Vec<_> =
             self.partitions.iter().map(|it| vec![true; *it as usize]).collect();
-        for (slots, set) in held.iter_mut().zip(&self.members) {
+        for (slots, set) in assigned.iter_mut().zip(&self.members) {
             slots.retain(|(index, topic)| {
                 self.sets[*set].contains(topic)
                     && is_free[*topic].get_mut(*index as usize).is_some_and(std::mem::take)
             });
             slots.sort_unstable();
         }
-        let mut loads = Loads::new(self, &held);
+        let mut loads = Loads::new(self, &assigned);
         // Topics with the fewest candidates go first.
         let mut topics: Vec<usize> = (0..self.partitions.len()).collect();
         topics.sort_by_key(|topic| loads.sets_of_topic[*topic].len());
         for topic in topics {
             for (index, _) in (0..).zip(&is_free[topic]).filter(|(_, is_free)| **is_free) {
                 let Some((_, member)) = loads.least(topic) else { break };
-                held[member].push((index, topic));
+                assigned[member].push((index, topic));
                 loads.change(member, 1);
             }
         }
         for _ in 0..MAX_ROUNDS {
-            if !loads.balance(&mut held) {
+            if !loads.balance(&mut assigned) {
                 break;
             }
         }
-        held
+        assigned
     }
 }
 
@@ -108,19 +108,19 @@ struct Loads<'a> {
 }
 
 impl<'a> Loads<'a> {
-    fn new(input: &'a Subscriptions, held: &[Vec<Slot>]) -> Self {
+    fn new(input: &'a Subscriptions, assigned: &[Vec<Slot>]) -> Self {
         let mut sets_of_topic = vec![Vec::new(); input.partitions.len()];
         for (set, topics) in input.sets.iter().enumerate() {
             topics.iter().for_each(|topic| sets_of_topic[*topic].push(set));
         }
         let mut ordered = vec![BTreeSet::new(); input.sets.len()];
         for (member, set) in input.members.iter().enumerate() {
-            ordered[*set].insert((held[member].len(), member));
+            ordered[*set].insert((assigned[member].len(), member));
         }
         Self {
             set_of_member: &input.members,
             sets_of_topic,
-            counts: held.iter().map(Vec::len).collect(),
+            counts: assigned.iter().map(Vec::len).collect(),
             ordered,
         }
     }
@@ -130,29 +130,29 @@ impl<'a> Loads<'a> {
         self.sets_of_topic[topic].iter().filter_map(|set| self.ordered[*set].first().copied()).min()
     }
 
-    fn change(&mut self, member: usize, by: isize) {
+    fn change(&mut self, member: usize, delta: isize) {
         let (ordered, count) =
             (&mut self.ordered[self.set_of_member[member]], &mut self.counts[member]);
         ordered.remove(&(*count, member));
-        *count = count.strict_add_signed(by);
+        *count = count.strict_add_signed(delta);
         ordered.insert((*count, member));
     }
 
     /// Offers each partition once, always from the most loaded member. Returns whether any moved.
-    fn balance(&mut self, held: &mut Vec<Vec<Slot>>) -> bool {
-        let mut offered = std::mem::replace(held, vec![Vec::new(); self.counts.len()]);
+    fn balance(&mut self, assigned: &mut Vec<Vec<Slot>>) -> bool {
+        let mut offered = std::mem::replace(assigned, vec![Vec::new(); self.counts.len()]);
         let mut donors: BinaryHeap<(usize, usize)> = self.counts.iter().copied().zip(0..).collect();
         let mut has_moved = false;
         while let Some((_, donor)) = donors.pop() {
             let Some(slot) = offered[donor].pop() else { continue };
             match self.least(slot.1).filter(|(count, _)| count + 1 < self.counts[donor]) {
                 Some((_, receiver)) => {
-                    held[receiver].push(slot);
+                    assigned[receiver].push(slot);
                     self.change(donor, -1);
                     self.change(receiver, 1);
                     has_moved = true;
                 }
-                None => held[donor].push(slot),
+                None => assigned[donor].push(slot),
             }
             donors.push((self.counts[donor], donor));
         }
@@ -175,40 +175,43 @@ mod tests {
             sets: vec![(0..3).collect()],
             members: Vec::new(),
         };
-        let mut held = Vec::new();
+        let mut assigned = Vec::new();
         for count in 1..=110 {
             input.members.push(0);
-            let before = sets(&held);
-            held.push(Vec::new());
-            held = input.uniform(held);
-            assert_eq!(held[count - 1].len(), 100 / count);
-            assert!(held.iter().all(|it| it.len() - 100 / count <= 1));
-            assert!(sets(&held).iter().zip(&before).all(|(after, before)| after.is_subset(before)));
+            let before = sets(&assigned);
+            assigned.push(Vec::new());
+            assigned = input.uniform(assigned);
+            assert_eq!(assigned[count - 1].len(), 100 / count);
+            assert!(assigned.iter().all(|it| it.len() - 100 / count <= 1));
+            assert!(
+                sets(&assigned).iter().zip(&before).all(|(after, before)| after.is_subset(before))
+            );
         }
     }
 
     #[test]
     fn every_mix_of_subscriptions_is_complete_and_stable() {
-        let all: Vec<BTreeSet<usize>> =
+        let topic_sets: Vec<BTreeSet<usize>> =
             (0..8).map(|bits| (0..3).filter(|topic| bits >> topic & 1 == 1).collect()).collect();
-        let mut held = vec![Vec::new(); 4];
+        let mut assigned = vec![Vec::new(); 4];
         for mix in 0..4096 {
             let members = (0..4).map(|member| mix >> (3 * member) & 7).collect();
-            let input = Subscriptions { partitions: vec![9, 2, 5], sets: all.clone(), members };
-            held = input.uniform(held);
-            assert_eq!(sets(&input.uniform(held.clone())), sets(&held));
-            let topics: BTreeSet<_> = input.members.iter().flat_map(|set| &all[*set]).collect();
+            let input =
+                Subscriptions { partitions: vec![9, 2, 5], sets: topic_sets.clone(), members };
+            assigned = input.uniform(assigned);
+            assert_eq!(sets(&input.uniform(assigned.clone())), sets(&assigned));
+            let topics: BTreeSet<_> =
+                input.members.iter().flat_map(|set| &topic_sets[*set]).collect();
             let total = topics.iter().map(|it| input.partitions[**it] as usize).sum();
-            for result in [&held, &input.range(&[0, 1, 2, 3])] {
+            for result in [&assigned, &input.range(&[0, 1, 2, 3])] {
                 assert_eq!(
                     (result.concat().len(), BTreeSet::from_iter(result.concat()).len()),
                     (total, total)
                 );
                 assert!(
-                    result
+                    result.iter().zip(&input.members).all(|(slots, set)| slots
                         .iter()
-                        .zip(&input.members)
-                        .all(|(slots, set)| slots.iter().all(|it| all[*set].contains(&it.1)))
+                        .all(|it| topic_sets[*set].contains(&it.1)))
                 );
             }
         }

@@ -17,8 +17,8 @@ use super::IncrementalGroup;
 use super::consumer::{Consumer, Partition, normalized};
 use super::membership::{Member, Membership, Protocol};
 use super::records::grouped;
-use crate::group::protocol::Step;
-use crate::group::records::{duration, versioned};
+use crate::group::protocol::StepContext;
+use crate::group::records::{duration, encode_versioned};
 use crate::group::{GroupError, JoinReply, JoinRequest, MemberRef, SyncReply, SyncRequest};
 use crate::metadata::Image;
 
@@ -94,7 +94,7 @@ pub(super) fn encode_assignment(member: &Member<Consumer>, image: &Image) -> Byt
         ..Default::default()
     };
     // All versions have the same fields.
-    versioned(0, &assignment, 0).expect("topic names are short")
+    encode_versioned(0, &assignment, 0).expect("topic names are short")
 }
 
 impl Membership<Consumer> {
@@ -133,7 +133,7 @@ impl Membership<Consumer> {
         &mut self,
         id: &Arc<str>,
         request: &JoinRequest,
-        step: &Step<'_>,
+        step: &StepContext<'_>,
     ) -> Result<JoinReply, GroupError> {
         let replaced =
             self.static_member(request.instance_id.as_deref()).unwrap_or_else(|| Arc::clone(id));
@@ -149,7 +149,7 @@ impl Membership<Consumer> {
             rebalance_timeout_ms: request.rebalance_timeout_ms,
             ..metadata
         };
-        self.subscribe(id, &replaced, &metadata, request.room_bytes, step)
+        self.subscribe(id, &replaced, &metadata, request.available_bytes, step)
             .map_err(|it| it.error)?;
         let settings = step.cluster.group_settings(&self.id);
         // A delayed assignment would cost this member a second rebalance.
@@ -176,7 +176,7 @@ impl IncrementalGroup<Consumer> {
     pub(in crate::group) fn join_incremental(
         &mut self,
         request: &JoinRequest,
-        step: &Step<'_>,
+        step: &StepContext<'_>,
     ) -> Result<JoinReply, GroupError> {
         if &*request.protocol_type != PROTOCOL_TYPE {
             return Err(GroupError::InconsistentGroupProtocol);
@@ -194,11 +194,11 @@ impl IncrementalGroup<Consumer> {
             if self.header.pending.len() >= step.config.max_pending_members {
                 return Err(GroupError::GroupMaxSizeReached);
             }
-            if request.room_bytes < super::membership::MEMBER_BYTES + id.len() {
+            if request.available_bytes < super::membership::MEMBER_BYTES + id.len() {
                 return Err(GroupError::CoordinatorNotAvailable);
             }
             self.header.add_pending(&id, step.now.after(duration(request.session_timeout_ms)));
-            return Ok(JoinReply::refused(GroupError::MemberIdRequired, id));
+            return Ok(JoinReply::error(GroupError::MemberIdRequired, id));
         }
         if !is_new && (request.instance_id.is_some() || !self.header.pending.contains_key(&id)) {
             group.identify(&id, request.instance_id.as_deref())?;
@@ -213,7 +213,7 @@ impl Membership<Consumer> {
     pub(in crate::group) fn classic_sync(
         &mut self,
         request: &SyncRequest,
-        step: &Step<'_>,
+        step: &StepContext<'_>,
     ) -> Result<SyncReply, GroupError> {
         let member = self.classic_member(&request.member)?;
         if member.current.epoch < self.assignment_epoch && member.current.revoking.is_empty() {
@@ -239,7 +239,7 @@ impl Membership<Consumer> {
     pub(in crate::group) fn classic_heartbeat(
         &mut self,
         sender: &MemberRef,
-        step: &Step<'_>,
+        step: &StepContext<'_>,
     ) -> Result<(), GroupError> {
         let member = self.classic_member(sender)?;
         let can_acquire =

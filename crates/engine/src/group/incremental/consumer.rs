@@ -16,7 +16,7 @@ use super::reconcile::{Sender, waiting_interval_ms};
 use super::records::grouped;
 use super::{Caller, HeartbeatError};
 use crate::TopicId;
-use crate::group::protocol::Step;
+use crate::group::protocol::StepContext;
 use crate::group::{GroupError, OffsetToCommit};
 use crate::metadata::Image;
 
@@ -124,7 +124,7 @@ impl Membership<Consumer> {
         &mut self,
         request: &ConsumerGroupHeartbeatRequest,
         caller: &Caller,
-        step: &Step<'_>,
+        step: &StepContext<'_>,
     ) -> Result<ConsumerGroupHeartbeatResponse, HeartbeatError> {
         let sender = Sender {
             id: Arc::from(&*request.member_id),
@@ -147,9 +147,10 @@ impl Membership<Consumer> {
             return Ok(response);
         }
         let (id, replaced) = (&sender.id, self.check_sender(&sender)?);
-        let known = self.members.get(&replaced).filter(|_| sender.epoch != JOIN_EPOCH);
-        let is_current = known.is_some_and(|it| it.current.epoch == sender.epoch);
-        let metadata = updated(known.map_or_else(blank, |it| it.metadata.clone()), request, caller);
+        let existing = self.members.get(&replaced).filter(|_| sender.epoch != JOIN_EPOCH);
+        let is_current = existing.is_some_and(|it| it.current.epoch == sender.epoch);
+        let metadata =
+            updated(existing.map_or_else(blank, |it| it.metadata.clone()), request, caller);
         self.subscribe(id, &replaced, &metadata, caller.available_bytes, step)?;
 
         let settings = step.cluster.group_settings(&self.id);
@@ -203,7 +204,7 @@ impl Membership<Consumer> {
         replaced: &Arc<str>,
         metadata: &Metadata,
         available_bytes: usize,
-        step: &Step<'_>,
+        step: &StepContext<'_>,
     ) -> Result<(), HeartbeatError> {
         let is_same = self.members.get(replaced).is_some_and(|it| {
             subscription_key(&it.metadata) == subscription_key(metadata)
@@ -270,7 +271,7 @@ impl Membership<Consumer> {
     }
 
     /// Whether the targets were computed for other topics, or not at all.
-    pub(super) fn has_outdated_targets(&mut self, step: &Step<'_>) -> bool {
+    pub(super) fn has_outdated_targets(&mut self, step: &StepContext<'_>) -> bool {
         let is_outdated = self.is_restored
             || (self.protocol.checked_version != step.cluster_version
                 && self.subscriptions(step.cluster.image()).0 != self.protocol.topics);
@@ -281,7 +282,7 @@ impl Membership<Consumer> {
     }
 
     /// Detects changed topics, and runs the assignor if it is due.
-    pub(super) fn update_targets(&mut self, settings: &GroupSettings, step: &Step<'_>) {
+    pub(super) fn update_targets(&mut self, settings: &GroupSettings, step: &StepContext<'_>) {
         if !self.is_restored
             && self.assignment_epoch == self.epoch
             && self.has_outdated_targets(step)
@@ -305,8 +306,8 @@ impl Membership<Consumer> {
             Assignor::Range => {
                 // Static members keep their ranges when their member ids change.
                 let mut order: Vec<usize> = (0..members.len()).collect();
-                order.sort_by_key(|at| {
-                    let instance_id = &members[*at].metadata.instance_id;
+                order.sort_by_key(|index| {
+                    let instance_id = &members[*index].metadata.instance_id;
                     (instance_id.is_none(), instance_id)
                 });
                 input.range(&order)

@@ -16,7 +16,7 @@ use super::consumer::Consumer;
 use super::membership::{Capacity, Current, Membership};
 use super::{HeartbeatError, IncrementalGroup};
 use crate::group::classic::ClassicGroup;
-use crate::group::protocol::{Group, GroupProtocol, Step};
+use crate::group::protocol::{Group, GroupProtocol, StepContext};
 use crate::group::records::{GroupRecord, GroupSnapshot, MemberSnapshot, duration, millis};
 use crate::group::{GroupError, GroupState, GroupType, JoinReply};
 
@@ -30,7 +30,7 @@ impl Group {
     pub(super) fn convert_to(
         &mut self,
         kind: GroupType,
-        step: &mut Step<'_>,
+        step: &mut StepContext<'_>,
     ) -> Result<(), HeartbeatError> {
         let members = match &*self {
             group if group.kind() == kind => return Ok(()),
@@ -59,7 +59,7 @@ impl Group {
     }
 
     /// Makes an empty consumer or streams group a classic one, for a JoinGroup.
-    pub(in crate::group) fn convert_empty_to_classic(&mut self, step: &mut Step<'_>) {
+    pub(in crate::group) fn convert_empty_to_classic(&mut self, step: &mut StepContext<'_>) {
         let empty_since_ms = match self {
             Self::Consumer(group) => group.empty_since_ms(),
             Self::Streams(group) => group.empty_since_ms(),
@@ -73,13 +73,13 @@ impl Group {
         (classic.protocol_type, classic.state_since_ms) =
             (Some(self.protocol_type()), empty_since_ms);
         classic.refresh_subscriptions();
-        step.records.push(GroupRecord::of_group(&classic));
+        step.records.push(GroupRecord::from_group(&classic));
         *self = Self::Classic(Box::new(classic));
     }
 
     /// Converts a consumer group whose members are all classic. It waits until they have reconciled, so that they share
     /// a generation and the stored assignment is complete.
-    pub(in crate::group) fn downgrade_if_due(&mut self, step: &mut Step<'_>) {
+    pub(in crate::group) fn downgrade_if_due(&mut self, step: &mut StepContext<'_>) {
         let Self::Consumer(consumer) = self else { return };
         let group = &consumer.membership;
         let is_due = step.cluster.settings().groups.migration_policy.downgrade
@@ -104,24 +104,24 @@ impl Group {
 
 impl ClassicGroup {
     /// Makes the members that wait for a JoinGroup or SyncGroup response join again.
-    fn fail_parked_requests(&mut self, step: &mut Step<'_>) {
+    fn fail_parked_requests(&mut self, step: &mut StepContext<'_>) {
         let retry = GroupError::RebalanceInProgress;
         for (id, is_new) in
             self.members.iter().map(|(id, it)| (Arc::clone(id), it.is_new)).collect::<Vec<_>>()
         {
             if is_new {
-                self.drop_member(&id, step);
+                self.evict_member(&id, step);
             } else {
-                self.answer_join(&id, JoinReply::refused(retry, Arc::clone(&id)), step);
+                self.reply_to_join(&id, JoinReply::error(retry, Arc::clone(&id)), step);
             }
         }
         if self.state == GroupState::CompletingRebalance {
-            self.refuse_syncs(retry, step);
+            self.fail_pending_syncs(retry, step);
         }
     }
 
     /// The classic members as a consumer group. Those that never completed a join own nothing and are left out.
-    fn upgraded(&self, step: &Step<'_>) -> Result<Membership<Consumer>, HeartbeatError> {
+    fn upgraded(&self, step: &StepContext<'_>) -> Result<Membership<Consumer>, HeartbeatError> {
         let (image, config) = (step.cluster.image(), &step.cluster.settings().groups);
         if !config.migration_policy.upgrade {
             return Err(not_convertible("group.consumer.migration.policy does not allow it"));
@@ -179,7 +179,7 @@ impl ClassicGroup {
 }
 
 impl Membership<Consumer> {
-    fn classic_snapshot(&self, step: &Step<'_>) -> Option<GroupSnapshot> {
+    fn classic_snapshot(&self, step: &StepContext<'_>) -> Option<GroupSnapshot> {
         let (leader, first) = self.members.first_key_value()?;
         let protocol =
             self.common_protocol(protocols(&first.metadata).iter().map(|it| &*it.name), leader)?;

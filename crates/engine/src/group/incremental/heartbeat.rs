@@ -16,8 +16,8 @@ use super::pattern::Pattern;
 use super::topology::Topology;
 use crate::Now;
 use crate::group::protocol::Group;
-use crate::group::protocol::Step;
-use crate::group::{Gathered, GroupError, GroupType, Groups};
+use crate::group::protocol::StepContext;
+use crate::group::{GroupError, GroupType, Groups, StepOutput};
 use crate::metadata::{GROUP_VERSION, STREAMS_VERSION};
 
 /// The most partitions or tasks that a heartbeat may report as owned.
@@ -128,7 +128,7 @@ impl Header<'_> {
     }
 }
 
-type Outcome<T> = (Result<T, HeartbeatError>, Gathered);
+type Outcome<T> = (Result<T, HeartbeatError>, StepOutput);
 
 impl Groups {
     pub(in crate::group) fn consumer_heartbeat(
@@ -147,12 +147,12 @@ impl Groups {
             owned: request
                 .topic_partitions
                 .as_ref()
-                .map(|all| all.iter().map(|it| it.partitions.len()).sum()),
+                .map(|list| list.iter().map(|it| it.partitions.len()).sum()),
         };
         if let Err(error) =
             self.check_subscription(request).and_then(|()| self.check_header(&header, caller))
         {
-            return (Err(error), Gathered::default());
+            return (Err(error), StepOutput::default());
         }
         self.with_incremental(&header, now, |group, step| match group {
             Group::Consumer(group) => group.membership.heartbeat(request, caller, step),
@@ -176,7 +176,9 @@ impl Groups {
             rebalance_timeout_ms: request.rebalance_timeout_ms,
             owned: lists
                 .iter()
-                .map(|all| Some(all.as_ref()?.iter().map(|it| it.partitions.len()).sum::<usize>()))
+                .map(|list| {
+                    Some(list.as_ref()?.iter().map(|it| it.partitions.len()).sum::<usize>())
+                })
                 .sum(),
         };
         let topology = self.check_header(&header, caller).and_then(|()| {
@@ -195,7 +197,7 @@ impl Groups {
             parsed.transpose().map_err(|cause| GroupError::StreamsInvalidTopology.because(cause))
         });
         match topology {
-            Err(error) => (Err(error), Gathered::default()),
+            Err(error) => (Err(error), StepOutput::default()),
             Ok(topology) => self.with_incremental(&header, now, |group, step| match group {
                 Group::Streams(group) => {
                     group.membership.heartbeat(request, topology, caller, step)
@@ -261,11 +263,11 @@ impl Groups {
         &mut self,
         header: &Header<'_>,
         now: Now,
-        act: impl FnOnce(&mut Group, &Step<'_>) -> Result<T, HeartbeatError>,
+        act: impl FnOnce(&mut Group, &StepContext<'_>) -> Result<T, HeartbeatError>,
     ) -> Outcome<T> {
         let id = Arc::from(header.group_id);
         self.group_mut(&id);
-        self.with(&id, now, |group, step| {
+        self.with_group(&id, now, |group, step| {
             group.convert_to(header.kind, step)?;
             act(group, step)
         })

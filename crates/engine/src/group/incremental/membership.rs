@@ -11,7 +11,7 @@ use wire::Message;
 use super::HeartbeatError;
 use super::records::Stored;
 use crate::Now;
-use crate::group::protocol::Step;
+use crate::group::protocol::StepContext;
 use crate::group::records::duration;
 use crate::group::{EncodedRecord, GroupError, GroupState, OffsetToCommit};
 
@@ -206,8 +206,8 @@ impl<P: Stored> Membership<P> {
 
     pub(super) fn static_member(&self, instance_id: Option<&str>) -> Option<Arc<str>> {
         instance_id?;
-        let found = self.members.iter().find(|(_, it)| P::instance_id(&it.metadata) == instance_id);
-        found.map(|(id, _)| Arc::clone(id))
+        let entry = self.members.iter().find(|(_, it)| P::instance_id(&it.metadata) == instance_id);
+        entry.map(|(id, _)| Arc::clone(id))
     }
 
     /// Finds the sender of a request.
@@ -255,8 +255,8 @@ impl<P: Stored> Membership<P> {
         metadata: &P::Metadata,
         capacity: Capacity,
     ) -> Result<(), HeartbeatError> {
-        let known = self.members.get(replaced);
-        if id == replaced && known.is_some_and(|it| it.metadata == *metadata) {
+        let existing = self.members.get(replaced);
+        if id == replaced && existing.is_some_and(|it| it.metadata == *metadata) {
             return Ok(());
         }
         let encoded = metadata.to_bytes(0).ok().filter(|it| it.len() <= capacity.record_bytes);
@@ -266,8 +266,8 @@ impl<P: Stored> Membership<P> {
         })?;
         let growth = self
             .size_of(id, metadata, encoded.len())
-            .saturating_sub(known.map_or(0, |it| it.bytes));
-        if known.is_none() && self.members.len() >= capacity.members as usize {
+            .saturating_sub(existing.map_or(0, |it| it.bytes));
+        if existing.is_none() && self.members.len() >= capacity.members as usize {
             let message =
                 format!("the group has reached its limit of {} members", capacity.members);
             return Err(GroupError::GroupMaxSizeReached.because(message));
@@ -280,7 +280,7 @@ impl<P: Stored> Membership<P> {
         if growth > capacity.available_bytes {
             return Err(HeartbeatError::out_of_memory());
         }
-        if known.is_none() {
+        if existing.is_none() {
             self.bump_epoch();
         } else if id != replaced {
             let old = self.take_member(replaced).expect("it is known");
@@ -346,9 +346,9 @@ impl<P: Stored> Membership<P> {
         }
     }
 
-    pub(super) fn remove_members(&mut self, now: Now, is_gone: impl Fn(&Member<P>) -> bool) {
-        let gone = self.members.iter().filter(|(_, member)| is_gone(member));
-        for id in gone.map(|(id, _)| Arc::clone(id)).collect::<Vec<_>>() {
+    pub(super) fn remove_members(&mut self, now: Now, should_remove: impl Fn(&Member<P>) -> bool) {
+        let removed = self.members.iter().filter(|(_, member)| should_remove(member));
+        for id in removed.map(|(id, _)| Arc::clone(id)).collect::<Vec<_>>() {
             self.remove_member(&id, now);
         }
     }
@@ -372,7 +372,7 @@ impl<P: Stored> Membership<P> {
     }
 
     /// Completes loading or conversion.
-    pub(super) fn start_timers(&mut self, step: &Step<'_>) {
+    pub(super) fn start_timers(&mut self, step: &StepContext<'_>) {
         let settings = step.cluster.group_settings(&self.id);
         let newest = self.members.values().map(|it| it.current.epoch.max(1)).max();
         self.assignment_epoch = newest.unwrap_or(self.epoch);

@@ -33,7 +33,7 @@ pub(super) use self::streams::Streams;
 use self::membership::{Member, Membership};
 use self::records::Stored;
 use super::header::GroupHeader;
-use super::protocol::{GroupProtocol, Step};
+use super::protocol::{GroupProtocol, StepContext};
 use super::records::GroupRecord;
 use super::{
     CommitRequest, GroupError, GroupState, GroupType, HeartbeatRequest, LeaveReply, LeaveRequest,
@@ -50,7 +50,7 @@ pub(super) trait IncrementalType: Stored {
     fn classic_heartbeat(
         _group: &mut Membership<Self>,
         _request: &HeartbeatRequest,
-        _step: &Step<'_>,
+        _step: &StepContext<'_>,
     ) -> Result<(), GroupError> {
         Err(GroupError::UnknownMemberId)
     }
@@ -63,7 +63,7 @@ impl IncrementalType for Consumer {
     fn classic_heartbeat(
         group: &mut Membership<Self>,
         request: &HeartbeatRequest,
-        step: &Step<'_>,
+        step: &StepContext<'_>,
     ) -> Result<(), GroupError> {
         group.classic_heartbeat(&request.member, step)
     }
@@ -100,8 +100,9 @@ impl<P: IncrementalType> IncrementalGroup<P> {
             return Ok(());
         }
         let (group, instance_id) = (&mut self.membership, leaving.instance_id.as_deref());
-        let holder = group.static_member(instance_id).filter(|_| leaving.member_id.is_empty());
-        let id = holder.unwrap_or_else(|| Arc::clone(&leaving.member_id));
+        let static_member_id =
+            group.static_member(instance_id).filter(|_| leaving.member_id.is_empty());
+        let id = static_member_id.unwrap_or_else(|| Arc::clone(&leaving.member_id));
         group.identify(&id, instance_id)?;
         group.remove_member(&id, now);
         Ok(())
@@ -147,11 +148,11 @@ impl<P: IncrementalType> GroupProtocol for IncrementalGroup<P> {
         self.membership.bytes() + self.header.pending_bytes()
     }
 
-    fn start_timers(&mut self, step: &mut Step<'_>) {
+    fn start_timers(&mut self, step: &mut StepContext<'_>) {
         self.membership.start_timers(step);
     }
 
-    fn extend_timers(&mut self, pause: Duration, _: &Step<'_>) {
+    fn extend_timers(&mut self, pause: Duration, _: &StepContext<'_>) {
         let members = self.membership.members.values_mut().flat_map(|member| {
             member.rebalance_deadline.iter_mut().chain([&mut member.session_deadline])
         });
@@ -161,7 +162,7 @@ impl<P: IncrementalType> GroupProtocol for IncrementalGroup<P> {
         self.update_wake();
     }
 
-    fn run_timers(&mut self, step: &mut Step<'_>) {
+    fn run_timers(&mut self, step: &mut StepContext<'_>) {
         let now = step.now;
         self.membership.remove_members(now, |member| member.deadline() <= now.tick);
         let expired = self.header.pending.iter().filter(|(_, deadline)| **deadline <= now.tick);
@@ -171,18 +172,18 @@ impl<P: IncrementalType> GroupProtocol for IncrementalGroup<P> {
         self.update_wake();
     }
 
-    fn flush(&mut self, step: &mut Step<'_>) {
+    fn flush(&mut self, step: &mut StepContext<'_>) {
         step.records.extend(self.membership.take_records().into_iter().map(GroupRecord::Encoded));
         self.header.generation = self.membership.epoch;
         if let Some(at) = self.membership.wake.take() {
-            self.header.arm(at);
+            self.header.schedule_wakeup(at);
         }
     }
 
     fn classic_heartbeat(
         &mut self,
         request: &HeartbeatRequest,
-        step: &Step<'_>,
+        step: &StepContext<'_>,
     ) -> Result<(), GroupError> {
         P::classic_heartbeat(&mut self.membership, request, step)
     }
@@ -199,7 +200,7 @@ impl<P: IncrementalType> GroupProtocol for IncrementalGroup<P> {
         Some(self.empty_since_ms().unwrap_or(i64::MIN))
     }
 
-    fn remove_members(&mut self, generation: i32, step: &mut Step<'_>) {
+    fn remove_members(&mut self, generation: i32, step: &mut StepContext<'_>) {
         self.membership.remove_members(step.now, |_| true);
         (self.membership.epoch, self.membership.assignment_epoch) = (generation, generation);
     }

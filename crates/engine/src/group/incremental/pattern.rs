@@ -10,7 +10,7 @@ use wire::acl::{Operation, ResourceType};
 
 use super::{HeartbeatError, Principal};
 use crate::group::GroupError;
-use crate::group::protocol::Step;
+use crate::group::protocol::StepContext;
 use crate::security::{Acls, Requester};
 
 const MAX_PATTERN_BYTES: usize = 4096;
@@ -58,7 +58,11 @@ impl Pattern {
     }
 
     /// Starts or continues a scan if topics or ACLs have changed. Returns whether [`Self::topics`] changed.
-    pub(super) fn resolve(&mut self, principal: Option<&Principal>, step: &Step<'_>) -> bool {
+    pub(super) fn resolve(
+        &mut self,
+        principal: Option<&Principal>,
+        step: &StepContext<'_>,
+    ) -> bool {
         let image = step.cluster.image();
         let acls = &image.security().acls;
         if self.scan.is_none()

@@ -18,7 +18,7 @@ use super::membership::{Assigned, Current, Membership, Protocol};
 use super::streams::{Role, Streams, Task};
 use super::topology::Topology;
 use crate::group::protocol::Group;
-use crate::group::records::versioned;
+use crate::group::records::encode_versioned;
 use crate::group::{EncodedRecord, GroupType, Groups, RecordError};
 
 /// The key types of a protocol's records.
@@ -53,7 +53,7 @@ pub(crate) trait Stored: Protocol {
 }
 
 fn encode(value: &impl Message) -> Bytes {
-    versioned(0, value, 0).expect("the lengths of its strings were checked")
+    encode_versioned(0, value, 0).expect("the lengths of its strings were checked")
 }
 
 fn decode<M: Message>(value: &Bytes) -> Result<M, RecordError> {
@@ -195,7 +195,7 @@ impl Groups {
             return Ok(());
         }
         if value.is_none() && kind == keys.group {
-            self.forget_group(&id);
+            self.remove_group(&id);
             return Ok(());
         }
         let group = self.group_mut(&id);

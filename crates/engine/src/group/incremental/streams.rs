@@ -19,7 +19,7 @@ use super::records::grouped;
 use super::task_assignor::{Placement, Tasks};
 use super::topology::{Layout, StatusCode, Topology, inputs};
 use super::{Caller, HeartbeatError};
-use crate::group::protocol::Step;
+use crate::group::protocol::StepContext;
 use crate::group::records::duration;
 use crate::group::{GroupError, OffsetToCommit};
 
@@ -145,7 +145,7 @@ impl Membership<Streams> {
         request: &StreamsGroupHeartbeatRequest,
         topology: Option<Topology>,
         caller: &Caller,
-        step: &Step<'_>,
+        step: &StepContext<'_>,
     ) -> Result<StreamsReply, HeartbeatError> {
         let sender = Sender {
             id: Arc::from(&*request.member_id),
@@ -222,7 +222,7 @@ impl Membership<Streams> {
         request: &StreamsGroupHeartbeatRequest,
         topology: Option<Topology>,
         caller: &Caller,
-        step: &Step<'_>,
+        step: &StepContext<'_>,
     ) -> Result<(), HeartbeatError> {
         let replaced = self.check_sender(sender)?;
         let current = &self.protocol.topology;
@@ -249,9 +249,9 @@ impl Membership<Streams> {
                 .checked_sub(growth)
                 .ok_or_else(HeartbeatError::out_of_memory)?,
         };
-        let known = self.members.get(&replaced).map(|it| &it.metadata);
-        let metadata = updated(known.filter(|_| sender.epoch != JOIN_EPOCH), request, caller);
-        let has_moved = known.is_some_and(|it| it.process_id != metadata.process_id);
+        let existing = self.members.get(&replaced).map(|it| &it.metadata);
+        let metadata = updated(existing.filter(|_| sender.epoch != JOIN_EPOCH), request, caller);
+        let has_moved = existing.is_some_and(|it| it.process_id != metadata.process_id);
         self.admit(&sender.id, &replaced, &metadata, capacity)?;
         if has_moved || topology.is_some() {
             self.bump_epoch();
@@ -266,7 +266,7 @@ impl Membership<Streams> {
     }
 
     /// Detects changed topics and settings, and runs the assignor if it is due.
-    fn update_targets(&mut self, settings: &GroupSettings, step: &Step<'_>) {
+    fn update_targets(&mut self, settings: &GroupSettings, step: &StepContext<'_>) {
         let state = &mut self.protocol;
         if state.checked_version.replace(step.cluster_version) != Some(step.cluster_version) {
             let (layout, standbys) = (
@@ -283,10 +283,10 @@ impl Membership<Streams> {
             return;
         }
         let Streams { topology, layout, standbys, .. } = &self.protocol;
-        let all = &topology.value.subtopologies;
+        let subtopologies = &topology.value.subtopologies;
         let tasks = Tasks {
-            counts: all.iter().map(|it| layout.task_count(it)).collect(),
-            standbys: all
+            counts: subtopologies.iter().map(|it| layout.task_count(it)).collect(),
+            standbys: subtopologies
                 .iter()
                 .map(|it| if it.state_changelog_topics.is_empty() { 0 } else { *standbys as usize })
                 .collect(),
@@ -304,9 +304,9 @@ impl Membership<Streams> {
         let placed =
             tasks.assign(Placement { active: slots(Role::Active), standby: slots(Role::Standby) });
         let named = |slots: Vec<Slot>, role| {
-            slots
-                .into_iter()
-                .map(move |(index, at)| Task::new(role, &all[at].subtopology_id, index))
+            slots.into_iter().map(move |(index, subtopology_index)| {
+                Task::new(role, &subtopologies[subtopology_index].subtopology_id, index)
+            })
         };
         let pairs = placed.active.into_iter().zip(placed.standby);
         let targets = pairs
@@ -328,13 +328,14 @@ impl Membership<Streams> {
             StatusCode::AssignmentDelayed,
             "waiting for the initial rebalance delay or the assignment interval",
         ));
-        let all = [problem, shutdown, delay].into_iter().flatten();
-        all.map(|(code, detail)| Status {
-            status_code: code as i8,
-            status_detail: detail.into(),
-            ..Default::default()
-        })
-        .collect()
+        let statuses = [problem, shutdown, delay].into_iter().flatten();
+        statuses
+            .map(|(code, detail)| Status {
+                status_code: code as i8,
+                status_detail: detail.into(),
+                ..Default::default()
+            })
+            .collect()
     }
 
     /// The input partitions that each application server hosts, for interactive queries.
@@ -345,8 +346,10 @@ impl Membership<Streams> {
             let Some(endpoint) = &member.metadata.user_endpoint else { continue };
             let partitions = hosted.entry((&endpoint.host, endpoint.port)).or_default();
             for task in member.current.assigned.keys() {
-                let Some(at) = topology.index_of(&task.subtopology) else { continue };
-                let topics = inputs(&topology.value.subtopologies[at])
+                let Some(subtopology_index) = topology.index_of(&task.subtopology) else {
+                    continue;
+                };
+                let topics = inputs(&topology.value.subtopologies[subtopology_index])
                     .filter(|it| layout.partitions.get(*it) > Some(&task.partition));
                 partitions.extend(topics.map(|topic| (task.role, topic, task.partition)));
             }

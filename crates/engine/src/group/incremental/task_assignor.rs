@@ -92,7 +92,7 @@ impl Tasks<'_> {
         with_state: &BTreeMap<Slot, Vec<usize>>,
     ) -> Vec<Vec<Slot>> {
         let process_count = BTreeSet::from_iter(&self.processes).len();
-        let wanted = |slot: &Slot| (1 + self.standbys[slot.1]).min(process_count);
+        let desired_copies = |slot: &Slot| (1 + self.standbys[slot.1]).min(process_count);
         // Whether `member` may hold the copy at index `at`.
         let fits = |copies: &[usize], at: usize, member: usize| {
             copies
@@ -105,7 +105,7 @@ impl Tasks<'_> {
         let mut loads: Vec<usize> = active.iter().map(Vec::len).collect();
         for (slot, copies) in &mut tasks {
             for member in with_state.get(slot).into_iter().flatten() {
-                if copies.len() < wanted(slot) && fits(copies, copies.len(), *member) {
+                if copies.len() < desired_copies(slot) && fits(copies, copies.len(), *member) {
                     copies.push(*member);
                     loads[*member] += 1;
                 }
@@ -117,7 +117,7 @@ impl Tasks<'_> {
             let mut is_settled = round > 0;
             for (slot, copies) in &mut tasks {
                 let first = if round == 0 { copies.len() } else { 1 };
-                for at in first..wanted(slot) {
+                for at in first..desired_copies(slot) {
                     let holder = copies.get(at).copied();
                     let mut lighter = ordered
                         .iter()

@@ -130,16 +130,18 @@ impl Topology {
     }
 
     pub(super) fn new(mut value: StreamsGroupTopologyValue) -> Result<Self, String> {
-        let all = &mut value.subtopologies;
-        if all.len() > MAX_SUBTOPOLOGIES {
+        let subtopologies = &mut value.subtopologies;
+        if subtopologies.len() > MAX_SUBTOPOLOGIES {
             return Err(format!("a topology may have at most {MAX_SUBTOPOLOGIES} subtopologies"));
         }
-        all.sort_by(|a, b| a.subtopology_id.cmp(&b.subtopology_id));
-        if let Some(pair) = all.windows(2).find(|it| it[0].subtopology_id == it[1].subtopology_id) {
+        subtopologies.sort_by(|a, b| a.subtopology_id.cmp(&b.subtopology_id));
+        if let Some(pair) =
+            subtopologies.windows(2).find(|it| it[0].subtopology_id == it[1].subtopology_id)
+        {
             return Err(format!("duplicate subtopology {:?}", pair[0].subtopology_id));
         }
         let mut readers = BTreeMap::new();
-        for it in &*all {
+        for it in &*subtopologies {
             check(it).map_err(|cause| format!("subtopology {:?}: {cause}", it.subtopology_id))?;
             readers.extend(inputs(it).map(|name| (name.clone(), it.subtopology_id.clone())));
         }
@@ -186,7 +188,7 @@ impl Topology {
             .flat_map(|it| {
                 let indexes =
                     it.copartition_groups.iter().flat_map(|group| &group.repartition_source_topics);
-                indexes.map(|at| &it.repartition_source_topics[*at as usize].name)
+                indexes.map(|index| &it.repartition_source_topics[*index as usize].name)
             })
             .collect();
         for (name, count) in
@@ -239,9 +241,9 @@ impl Topology {
             )));
         }
         for (name, expected) in &counts {
-            if let Some(found) = actual(name).filter(|it| it != expected) {
+            if let Some(actual_count) = actual(name).filter(|it| it != expected) {
                 return Err(incorrect(format!(
-                    "the internal topic {name} has {found} partitions and needs {expected}"
+                    "the internal topic {name} has {actual_count} partitions and needs {expected}"
                 )));
             }
         }
@@ -268,10 +270,10 @@ impl Topology {
         if !matches!(layout.problem, Some((StatusCode::MissingInternalTopics, _))) {
             return Vec::new();
         }
-        let mut seen = BTreeSet::new();
+        let mut distinct = BTreeSet::new();
         let missing = self
             .internal_topics()
-            .filter(|it| image.topic(&it.name).is_none() && seen.insert(&it.name));
+            .filter(|it| image.topic(&it.name).is_none() && distinct.insert(&it.name));
         let topics = missing.map(|it| CreatableTopic {
             name: it.name.clone(),
             num_partitions: layout.partitions[&it.name],
@@ -339,8 +341,9 @@ fn copartition(
     let repartitions = group
         .repartition_source_topics
         .iter()
-        .map(|at| &subtopology.repartition_source_topics[*at as usize]);
-    let sources = group.source_topics.iter().map(|at| &subtopology.source_topics[*at as usize]);
+        .map(|index| &subtopology.repartition_source_topics[*index as usize]);
+    let sources =
+        group.source_topics.iter().map(|index| &subtopology.source_topics[*index as usize]);
     let mut fixed =
         sources.chain(repartitions.clone().filter(|it| it.partitions > 0).map(|it| &it.name));
     let count = match fixed.next() {

@@ -110,7 +110,7 @@ impl ShareStep<'_> {
         let current = (self.group.epoch(), self.group.assignment(id, self.cluster.image()));
         let member = self.group.members.get_mut(id).expect("it has joined");
         member.expires_at = session_end(&settings, self.now);
-        self.group.header.arm(member.expires_at);
+        self.group.header.schedule_wakeup(member.expires_at);
         // An older epoch means that the member has not seen the current assignment, or lost the response.
         let is_known = request.member_epoch == current.0 && member.sent.as_ref() == Some(&current);
         if !is_known || request.subscribed_topic_names.is_some() {

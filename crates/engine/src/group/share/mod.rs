@@ -18,13 +18,13 @@ use wire::ErrorCode;
 use self::records::ShareRecord;
 pub use self::state::ShareGroup;
 use super::header::GroupHeader;
-use super::protocol::{Group, GroupProtocol, Step};
+use super::protocol::{Group, GroupProtocol, StepContext};
 use super::records::GroupRecord;
 use super::{
-    ClusterView, Effects, EncodedRecord, GroupConfig, GroupType, Groups, Progress, RecordError,
-    Reply, Token,
+    ClusterView, Effects, EncodedRecord, GroupConfig, GroupProgress, GroupType, Groups,
+    RecordError, Reply, Token,
 };
-use super::{Gathered, GroupError, GroupState, ResetReply, ResetRequest};
+use super::{GroupError, GroupState, ResetReply, ResetRequest, StepOutput};
 use crate::metadata::Image;
 use crate::share::{PartitionKey, ShareError, check_enabled, check_id};
 use crate::{Now, TopicId};
@@ -61,19 +61,19 @@ impl GroupProtocol for ShareGroup {
         self.bytes
     }
 
-    fn start_timers(&mut self, step: &mut Step<'_>) {
+    fn start_timers(&mut self, step: &mut StepContext<'_>) {
         self.extend_timers(Duration::ZERO, step);
     }
 
     /// Gives every member a full session timeout.
-    fn extend_timers(&mut self, _: Duration, step: &Step<'_>) {
+    fn extend_timers(&mut self, _: Duration, step: &StepContext<'_>) {
         let expires_at =
             members::session_end(&step.cluster.group_settings(&self.header.id), step.now);
         self.members.values_mut().for_each(|member| member.expires_at = expires_at);
         self.header.wake = self.deadline();
     }
 
-    fn run_timers(&mut self, step: &mut Step<'_>) {
+    fn run_timers(&mut self, step: &mut StepContext<'_>) {
         let id = Arc::clone(&self.header.id);
         // Members whose removal does not fit into the batch stay due.
         let _ = ShareStep::new(&id, self, step).expire_members();
@@ -82,8 +82,8 @@ impl GroupProtocol for ShareGroup {
 }
 
 impl ShareGroup {
-    pub(super) fn progress(&self, image: &Image) -> Progress {
-        Progress {
+    pub(super) fn progress(&self, image: &Image) -> GroupProgress {
+        GroupProgress {
             kind: GroupType::Share,
             group: Arc::clone(&self.header.id),
             state: self.state(),
@@ -109,8 +109,8 @@ pub struct ShareStep<'a> {
 }
 
 impl<'a> ShareStep<'a> {
-    fn new(id: &'a str, group: &'a mut ShareGroup, step: &'a mut Step<'_>) -> Self {
-        let Step { cluster, config, now, ref mut records, .. } = *step;
+    fn new(id: &'a str, group: &'a mut ShareGroup, step: &'a mut StepContext<'_>) -> Self {
+        let StepContext { cluster, config, now, ref mut records, .. } = *step;
         Self { id, group, cluster, config, now, may_grow: true, records, discarded: 0 }
     }
 
@@ -135,7 +135,7 @@ impl<'a> ShareStep<'a> {
         }
         let before = self.records.len();
         self.records.extend(records.iter().map(|it| GroupRecord::Encoded(it.encode(self.id))));
-        if !GroupRecord::fit(self.records, self.config) {
+        if !GroupRecord::all_fit(self.records, self.config) {
             self.records.truncate(before);
             return Err(ShareError::invalid(
                 "the change exceeds max.message.bytes of __consumer_offsets",
@@ -184,11 +184,11 @@ impl Groups {
 
     /// The share partitions whose snapshot has records for a dead-letter topic.
     pub fn archiving_share_partitions(&self) -> Vec<(Arc<str>, PartitionKey)> {
-        let all = self.share_groups().flat_map(|(id, group)| {
+        let partitions = self.share_groups().flat_map(|(id, group)| {
             let archiving = group.partitions.iter().filter(|(_, it)| it.snapshot.is_archiving());
             archiving.map(|(key, _)| (Arc::clone(id), *key))
         });
-        all.collect()
+        partitions.collect()
     }
 
     /// The pending dead letters that deletions have discarded since the last call, by group.
@@ -212,7 +212,7 @@ impl Groups {
         &mut self,
         id: &Arc<str>,
         now: Now,
-    ) -> (Result<(), GroupError>, Gathered) {
+    ) -> (Result<(), GroupError>, StepOutput) {
         let mut records = Vec::new();
         let result = self.with_share_group(id, now, &mut records, |step| step.delete());
         (result, (records, Vec::new()))
@@ -222,7 +222,7 @@ impl Groups {
         &mut self,
         request: &ResetRequest,
         now: Now,
-    ) -> (Result<ResetReply, GroupError>, Gathered) {
+    ) -> (Result<ResetReply, GroupError>, StepOutput) {
         let mut records = Vec::new();
         let result =
             self.with_share_group(&request.group, now, &mut records, |step| step.reset(request));
@@ -263,20 +263,21 @@ impl Groups {
         operation: impl FnOnce(&mut ShareStep<'_>) -> T,
     ) -> T {
         self.group_mut(id);
-        let ((result, discarded, exists), (all, _)) = self.touch(id, now, |group, step| {
-            // A replay can find an empty group of another type, whose records have been deleted but not compacted.
-            if group.as_share().is_none() {
-                *group = Group::new(GroupType::Share, group.header_mut().take_durable());
-            }
-            let Group::Share(group) = group else { unreachable!("the group was converted") };
-            step.records = std::mem::take(records);
-            let mut step = ShareStep::new(id, group, step);
-            (operation(&mut step), step.discarded, step.group.exists())
-        });
-        *records = all;
+        let ((result, discarded, exists), (partitions, _)) =
+            self.mutate_group(id, now, |group, step| {
+                // A replay can find an empty group of another type, whose records have been deleted but not compacted.
+                if group.as_share().is_none() {
+                    *group = Group::new(GroupType::Share, group.header_mut().take_durable());
+                }
+                let Group::Share(group) = group else { unreachable!("the group was converted") };
+                step.records = std::mem::take(records);
+                let mut step = ShareStep::new(id, group, step);
+                (operation(&mut step), step.discarded, step.group.exists())
+            });
+        *records = partitions;
         self.discarded_dead_letters.extend((discarded > 0).then(|| (Arc::clone(id), discarded)));
         if !exists {
-            self.forget_group(id);
+            self.remove_group(id);
         }
         result
     }

@@ -169,10 +169,10 @@ impl ShareStep<'_> {
         }
         let (token, epoch) = (&request.token, self.group.epoch().saturating_add(1));
         let reset =
-            Reset::restored(Arc::clone(token), epoch, self.now.wall_ms, moves, BTreeSet::new());
+            Reset::from_stored(Arc::clone(token), epoch, self.now.wall_ms, moves, BTreeSet::new());
         let reply = ResetReply { already_done: false, ..reset.describe().result };
         let mut records = self.restart_at(&offsets);
-        if self.group.resets.len() >= self.config.max_resets_kept {
+        if self.group.resets.len() >= self.config.max_journal_entries {
             let oldest = self.group.resets.values().min_by_key(|it| it.generation);
             records.extend(oldest.map(|it| ShareRecord::Reset(Arc::clone(&it.token), None)));
         }

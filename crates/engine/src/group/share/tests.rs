@@ -50,7 +50,7 @@ impl Coordinator {
             (Groups::new(GroupConfig::default()), Now { wall_ms: 1, tick: Duration::ZERO });
         log.iter().for_each(|record| groups.apply(record).unwrap());
         groups.set_cluster(cluster(2));
-        assert!(groups.loaded(now).records.is_empty());
+        assert!(groups.finish_loading(now).records.is_empty());
         Self { groups, log, now }
     }
 
@@ -96,9 +96,9 @@ fn every_member_and_every_partition_is_assigned() {
         let ranges: Vec<_> =
             (0..members).map(|rank| partitions_of(rank, members, partitions)).collect();
         assert!(ranges.iter().all(|it| (1..=partitions.div_ceil(members) + 1).contains(&it.len())));
-        let mut all: Vec<_> = ranges.into_iter().flatten().collect();
-        all.dedup();
-        assert!(all.into_iter().eq(0..partitions as i32));
+        let mut assigned: Vec<_> = ranges.into_iter().flatten().collect();
+        assigned.dedup();
+        assert!(assigned.into_iter().eq(0..partitions as i32));
     }
 }
 
@@ -146,7 +146,7 @@ fn delayed_writes_are_fenced_and_deletion_leaves_nothing() {
     for next in [2, 3] {
         assert_eq!(store(&mut it, version + next, 8), Err(ErrorCode::FencedStateEpoch));
     }
-    let (effects, _) = it.groups.topics_deleted(&[("jobs".into(), TOPIC)]);
+    let (effects, _) = it.groups.remove_deleted_topics(&[("jobs".into(), TOPIC)]);
     it.append(effects);
     assert_eq!(it.log.len(), 1);
     let effects = it.groups.step(Token(0), Request::DeleteGroup("g".into()), it.now);

@@ -6,28 +6,28 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::ids::{BrokerId, TopicId};
 
 use super::super::image::{Image, Partition};
-use super::super::partitions::{is_active, may_take_over};
-use super::{Facts, Lead, Move, Share};
+use super::super::partitions::{accepts_leadership, is_active};
+use super::{BrokerUsage, LeaderChange, Move, PlanInput};
 
 /// The place of a broker.
-pub(super) type Seat = usize;
+pub(super) type BrokerIndex = usize;
 /// The place of a partition.
-pub(super) type Slot = usize;
+pub(super) type PartitionIndex = usize;
 
 /// A broker.
 #[derive(Debug)]
-pub(super) struct Holder {
+pub(super) struct LayoutBroker {
     id: BrokerId,
     /// Brokers without a rack share one of their own.
     rack: usize,
     /// Whether replicas may go to it.
-    pub(super) takes: bool,
+    pub(super) accepts_replicas: bool,
     /// Whether replicas may leave it: nobody is in sync with what a broker that is away holds.
-    pub(super) gives: bool,
+    pub(super) can_move_replicas: bool,
     /// Whether leaderships are given to it.
     pub(super) may_lead: bool,
     /// What it holds, by size.
-    pub(super) held: BTreeSet<(u64, Slot)>,
+    pub(super) replicas: BTreeSet<(u64, PartitionIndex)>,
     /// Bytes of all that.
     pub(super) bytes: u64,
     /// Partitions that it is preferred to lead.
@@ -36,148 +36,187 @@ pub(super) struct Holder {
 
 /// A partition.
 #[derive(Debug)]
-pub(super) struct Held {
+pub(super) struct LayoutPartition {
     topic_id: TopicId,
     index: i32,
     pub(super) bytes: u64,
     /// Who holds it, preferred leader first.
-    pub(super) replicas: Vec<Seat>,
-    leader: Option<Seat>,
+    pub(super) replicas: Vec<BrokerIndex>,
+    leader: Option<BrokerIndex>,
     /// The order of its replicas is another one than it was.
-    is_turned: bool,
+    is_reordered: bool,
 }
 
 /// Brokers and partitions.
 #[derive(Debug)]
 pub(super) struct Layout {
-    pub(super) holders: Vec<Holder>,
-    pub(super) partitions: Vec<Held>,
+    pub(super) brokers: Vec<LayoutBroker>,
+    pub(super) partitions: Vec<LayoutPartition>,
 }
 
 /// The replicas that a partition has once its move is done.
-fn settled(partition: &Partition) -> impl Iterator<Item = BrokerId> {
+fn target_replicas(partition: &Partition) -> impl Iterator<Item = BrokerId> {
     partition.replicas.iter().copied().filter(|id| !partition.removing.contains(id))
 }
 
 impl Layout {
-    pub(super) fn of(facts: &Facts<'_>) -> Self {
-        let Facts { image, candidates, sizes } = facts;
-        let of_partitions = image.topics().flat_map(|topic| &topic.partitions).flat_map(settled);
+    pub(super) fn new(input: &PlanInput<'_>) -> Self {
+        let PlanInput { image, candidates, sizes } = input;
+        let replica_ids =
+            image.topics().flat_map(|topic| &topic.partitions).flat_map(target_replicas);
         let ids: BTreeSet<BrokerId> =
-            image.brokers().map(|(id, _)| id).chain(of_partitions).collect();
+            image.brokers().map(|(id, _)| id).chain(replica_ids).collect();
         let rack_of = |id: BrokerId| image.broker(id).and_then(|it| it.rack.as_deref());
         let racks: BTreeSet<Option<&str>> = ids.iter().map(|id| rack_of(*id)).collect();
-        let takers: BTreeSet<BrokerId> = candidates.iter().map(|one| one.id).collect();
-        let holder = |id: BrokerId| Holder {
+        let candidate_ids: BTreeSet<BrokerId> =
+            candidates.iter().map(|candidate| candidate.id).collect();
+        let layout_broker = |id: BrokerId| LayoutBroker {
             id,
             rack: racks.iter().position(|rack| *rack == rack_of(id)).expect("it is one of them"),
-            takes: takers.contains(&id),
-            gives: is_active(image, id),
-            may_lead: may_take_over(image, id),
-            held: BTreeSet::new(),
+            accepts_replicas: candidate_ids.contains(&id),
+            can_move_replicas: is_active(image, id),
+            may_lead: accepts_leadership(image, id),
+            replicas: BTreeSet::new(),
             bytes: 0,
             preferred: 0,
         };
-        let seats: BTreeMap<BrokerId, Seat> = ids.iter().copied().zip(0..).collect();
+        let broker_indexes: BTreeMap<BrokerId, BrokerIndex> =
+            ids.iter().copied().zip(0..).collect();
         let mut layout = Self {
-            holders: ids.iter().copied().map(holder).collect(),
-            partitions: partitions(image, |key| sizes.get(&key).copied().unwrap_or(0), &seats),
+            brokers: ids.iter().copied().map(layout_broker).collect(),
+            partitions: partitions(
+                image,
+                |key| sizes.get(&key).copied().unwrap_or(0),
+                &broker_indexes,
+            ),
         };
-        for slot in 0..layout.partitions.len() {
-            let Held { bytes, replicas, .. } = &layout.partitions[slot];
-            layout.holders[replicas[0]].preferred += 1;
-            for seat in replicas {
-                let holder = &mut layout.holders[*seat];
-                holder.held.insert((*bytes, slot));
-                holder.bytes += bytes;
+        for partition_index in 0..layout.partitions.len() {
+            let LayoutPartition { bytes, replicas, .. } = &layout.partitions[partition_index];
+            layout.brokers[replicas[0]].preferred += 1;
+            for broker in replicas {
+                let layout_broker = &mut layout.brokers[*broker];
+                layout_broker.replicas.insert((*bytes, partition_index));
+                layout_broker.bytes += bytes;
             }
         }
         layout
     }
 
     /// How many replicas of a partition, but for that of `but`, are in the rack of `seat`.
-    fn in_rack(&self, slot: Slot, but: Seat, seat: Seat) -> usize {
-        let rack = self.holders[seat].rack;
-        let others = self.partitions[slot].replicas.iter().filter(|other| **other != but);
-        others.filter(|other| self.holders[**other].rack == rack).count()
+    fn replicas_in_rack(
+        &self,
+        partition_index: PartitionIndex,
+        excluded: BrokerIndex,
+        broker: BrokerIndex,
+    ) -> usize {
+        let rack = self.brokers[broker].rack;
+        let others =
+            self.partitions[partition_index].replicas.iter().filter(|other| **other != excluded);
+        others.filter(|other| self.brokers[**other].rack == rack).count()
     }
 
-    pub(super) fn is_same_rack(&self, one: Seat, other: Seat) -> bool {
-        self.holders[one].rack == self.holders[other].rack
+    pub(super) fn is_same_rack(&self, broker: BrokerIndex, other: BrokerIndex) -> bool {
+        self.brokers[broker].rack == self.brokers[other].rack
     }
 
     /// By how much a move spreads a partition more over racks: below zero it is less, `None` if it
     /// cannot be.
-    pub(super) fn spread_gain(&self, slot: Slot, from: Seat, to: Seat) -> Option<isize> {
-        if self.partitions[slot].replicas.contains(&to) {
+    pub(super) fn spread_gain(
+        &self,
+        partition_index: PartitionIndex,
+        from: BrokerIndex,
+        to: BrokerIndex,
+    ) -> Option<isize> {
+        if self.partitions[partition_index].replicas.contains(&to) {
             return None;
         }
-        let (there, here) = (self.in_rack(slot, from, to), self.in_rack(slot, from, from));
-        Some(here.cast_signed() - there.cast_signed())
+        let (in_target_rack, in_source_rack) = (
+            self.replicas_in_rack(partition_index, from, to),
+            self.replicas_in_rack(partition_index, from, from),
+        );
+        Some(in_source_rack.cast_signed() - in_target_rack.cast_signed())
     }
 
     /// Whether a partition may go from one broker to another.
-    pub(super) fn fits(&self, slot: Slot, from: Seat, to: Seat) -> bool {
-        self.spread_gain(slot, from, to).is_some_and(|gain| gain >= 0)
+    pub(super) fn can_move(
+        &self,
+        partition_index: PartitionIndex,
+        from: BrokerIndex,
+        to: BrokerIndex,
+    ) -> bool {
+        self.spread_gain(partition_index, from, to).is_some_and(|gain| gain >= 0)
     }
 
     /// Moves a replica; the new one takes the place of the old one in their order.
-    pub(super) fn carry_over(&mut self, slot: Slot, from: Seat, to: Seat) -> Move {
-        let Held { topic_id, index, bytes, replicas, leader, .. } = &mut self.partitions[slot];
-        let at = replicas.iter().position(|seat| *seat == from).expect("it holds the partition");
-        replicas[at] = to;
+    pub(super) fn move_replica(
+        &mut self,
+        partition_index: PartitionIndex,
+        from: BrokerIndex,
+        to: BrokerIndex,
+    ) -> Move {
+        let LayoutPartition { topic_id, index, bytes, replicas, leader, .. } =
+            &mut self.partitions[partition_index];
+        let position =
+            replicas.iter().position(|broker| *broker == from).expect("it holds the partition");
+        replicas[position] = to;
         if *leader == Some(from) {
             // Whoever is preferred is elected when it goes.
             *leader = Some(replicas[0]);
         }
         let (topic_id, index, bytes) = (*topic_id, *index, *bytes);
-        for (seat, is_there) in [(from, false), (to, true)] {
-            let holder = &mut self.holders[seat];
-            if is_there {
-                holder.held.insert((bytes, slot));
-                holder.bytes += bytes;
-                holder.preferred += usize::from(at == 0);
+        for (broker, is_added) in [(from, false), (to, true)] {
+            let layout_broker = &mut self.brokers[broker];
+            if is_added {
+                layout_broker.replicas.insert((bytes, partition_index));
+                layout_broker.bytes += bytes;
+                layout_broker.preferred += usize::from(position == 0);
             } else {
-                holder.held.remove(&(bytes, slot));
-                holder.bytes -= bytes;
-                holder.preferred -= usize::from(at == 0);
+                layout_broker.replicas.remove(&(bytes, partition_index));
+                layout_broker.bytes -= bytes;
+                layout_broker.preferred -= usize::from(position == 0);
             }
         }
-        Move { topic_id, index, from: self.holders[from].id, to: self.holders[to].id, bytes }
+        Move { topic_id, index, from: self.brokers[from].id, to: self.brokers[to].id, bytes }
     }
 
     /// Has another replica preferred: the two change their places.
-    pub(super) fn prefer(&mut self, slot: Slot, to: Seat) {
-        let partition = &mut self.partitions[slot];
-        let at = partition.replicas.iter().position(|seat| *seat == to).expect("it is a replica");
-        self.holders[partition.replicas[0]].preferred -= 1;
-        partition.replicas.swap(0, at);
-        partition.is_turned = true;
-        self.holders[to].preferred += 1;
+    pub(super) fn set_preferred_leader(
+        &mut self,
+        partition_index: PartitionIndex,
+        to: BrokerIndex,
+    ) {
+        let partition = &mut self.partitions[partition_index];
+        let position =
+            partition.replicas.iter().position(|broker| *broker == to).expect("it is a replica");
+        self.brokers[partition.replicas[0]].preferred -= 1;
+        partition.replicas.swap(0, position);
+        partition.is_reordered = true;
+        self.brokers[to].preferred += 1;
     }
 
     /// Partitions that are to be led by another replica, or in another order.
-    pub(super) fn leads(&self) -> Vec<Lead> {
-        let may_lead = |it: &&Held| self.holders[it.replicas[0]].may_lead;
-        let is_news = |it: &&Held| it.is_turned || it.leader != it.replicas.first().copied();
-        let led = self.partitions.iter().filter(is_news).filter(may_lead);
-        let lead = |it: &Held| {
-            Some(Lead {
+    pub(super) fn leader_changes(&self) -> Vec<LeaderChange> {
+        let may_lead = |it: &&LayoutPartition| self.brokers[it.replicas[0]].may_lead;
+        let needs_change =
+            |it: &&LayoutPartition| it.is_reordered || it.leader != it.replicas.first().copied();
+        let changed = self.partitions.iter().filter(needs_change).filter(may_lead);
+        let to_change = |it: &LayoutPartition| {
+            Some(LeaderChange {
                 topic_id: it.topic_id,
                 index: it.index,
-                from: self.holders[it.leader?].id,
-                replicas: it.replicas.iter().map(|seat| self.holders[*seat].id).collect(),
+                from: self.brokers[it.leader?].id,
+                replicas: it.replicas.iter().map(|broker| self.brokers[*broker].id).collect(),
             })
         };
-        led.filter_map(lead).collect()
+        changed.filter_map(to_change).collect()
     }
 
-    pub(super) fn shares(&self) -> BTreeMap<BrokerId, Share> {
-        let share = |it: &Holder| {
-            let Holder { bytes, preferred, .. } = *it;
-            (it.id, Share { replicas: it.held.len(), bytes, preferred })
+    pub(super) fn usage(&self) -> BTreeMap<BrokerId, BrokerUsage> {
+        let usage_of = |it: &LayoutBroker| {
+            let LayoutBroker { bytes, preferred, .. } = *it;
+            (it.id, BrokerUsage { replicas: it.replicas.len(), bytes, preferred })
         };
-        self.holders.iter().map(share).collect()
+        self.brokers.iter().map(usage_of).collect()
     }
 }
 
@@ -185,21 +224,21 @@ impl Layout {
 fn partitions(
     image: &Image,
     size: impl Fn((TopicId, i32)) -> u64,
-    seats: &BTreeMap<BrokerId, Seat>,
-) -> Vec<Held> {
+    broker_indexes: &BTreeMap<BrokerId, BrokerIndex>,
+) -> Vec<LayoutPartition> {
     let indexed = image.topics().flat_map(|topic| {
         let partitions = (0..).zip(&topic.partitions);
         partitions.map(|(index, partition)| (topic.id, index, partition))
     });
-    let held = indexed.map(|(topic_id, index, partition)| Held {
+    let layout_partitions = indexed.map(|(topic_id, index, partition)| LayoutPartition {
         topic_id,
         index,
         bytes: size((topic_id, index)),
-        replicas: settled(partition).map(|id| seats[&id]).collect(),
-        leader: partition.leader.and_then(|id| seats.get(&id).copied()),
-        is_turned: false,
+        replicas: target_replicas(partition).map(|id| broker_indexes[&id]).collect(),
+        leader: partition.leader.and_then(|id| broker_indexes.get(&id).copied()),
+        is_reordered: false,
     });
-    let mut held: Vec<Held> = held.collect();
-    held.sort_by_key(|it| it.index);
-    held
+    let mut layout_partitions: Vec<LayoutPartition> = layout_partitions.collect();
+    layout_partitions.sort_by_key(|it| it.index);
+    layout_partitions
 }

@@ -3,70 +3,72 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use super::Lead;
-use super::layout::{Layout, Seat, Slot};
+use super::LeaderChange;
+use super::layout::{BrokerIndex, Layout, PartitionIndex};
 
 /// Plans until no broker could hand on a preference, over others if need be, to one that has fewer by two.
-pub(super) fn plan(layout: &mut Layout) -> Vec<Lead> {
-    let mut links = Links::of(layout);
-    while let Some(path) = path(layout, &links) {
+pub(super) fn plan(layout: &mut Layout) -> Vec<LeaderChange> {
+    let mut graph = TransferGraph::new(layout);
+    while let Some(path) = find_path(layout, &graph) {
         for pair in path.windows(2) {
-            let slot = links.any(pair[0], pair[1]).expect("the path goes along links");
-            links.set(layout, slot, false);
-            layout.prefer(slot, pair[1]);
-            links.set(layout, slot, true);
+            let partition =
+                graph.any_partition(pair[0], pair[1]).expect("the path goes along links");
+            graph.set(layout, partition, false);
+            layout.set_preferred_leader(partition, pair[1]);
+            graph.set(layout, partition, true);
         }
     }
-    layout.leads()
+    layout.leader_changes()
 }
 
 /// Which partitions are preferred to be led by one broker, and could be by another.
-struct Links(BTreeMap<(Seat, Seat), BTreeSet<Slot>>);
+struct TransferGraph(BTreeMap<(BrokerIndex, BrokerIndex), BTreeSet<PartitionIndex>>);
 
-impl Links {
-    fn of(layout: &Layout) -> Self {
-        let mut links = Self(BTreeMap::new());
-        (0..layout.partitions.len()).for_each(|slot| links.set(layout, slot, true));
-        links
+impl TransferGraph {
+    fn new(layout: &Layout) -> Self {
+        let mut graph = Self(BTreeMap::new());
+        (0..layout.partitions.len()).for_each(|partition| graph.set(layout, partition, true));
+        graph
     }
 
-    fn set(&mut self, layout: &Layout, slot: Slot, is_there: bool) {
-        let replicas = &layout.partitions[slot].replicas;
+    fn set(&mut self, layout: &Layout, partition: PartitionIndex, is_present: bool) {
+        let replicas = &layout.partitions[partition].replicas;
         for other in &replicas[1..] {
-            let slots = self.0.entry((replicas[0], *other)).or_default();
-            if is_there {
-                slots.insert(slot);
+            let partitions = self.0.entry((replicas[0], *other)).or_default();
+            if is_present {
+                partitions.insert(partition);
             } else {
-                slots.remove(&slot);
+                partitions.remove(&partition);
             }
         }
     }
 
-    fn any(&self, from: Seat, to: Seat) -> Option<Slot> {
+    fn any_partition(&self, from: BrokerIndex, to: BrokerIndex) -> Option<PartitionIndex> {
         self.0.get(&(from, to))?.first().copied()
     }
 }
 
 /// The shortest way from a broker that is preferred most often to one that is less often by two.
-fn path(layout: &Layout, links: &Links) -> Option<Vec<Seat>> {
-    let preferred = |seat: Seat| layout.holders[seat].preferred;
-    let may_lead = |seat: &Seat| layout.holders[*seat].may_lead;
-    let seats: Vec<Seat> = (0..layout.holders.len()).filter(may_lead).collect();
-    let least = seats.iter().map(|seat| preferred(*seat)).min()?;
-    let mut most: Vec<Seat> =
-        seats.iter().copied().filter(|seat| preferred(*seat) >= least + 2).collect();
-    most.sort_by_key(|seat| std::cmp::Reverse(preferred(*seat)));
-    most.into_iter().find_map(|from| {
-        let mut came_from: BTreeMap<Seat, Seat> = BTreeMap::from([(from, from)]);
-        let mut open = VecDeque::from([from]);
-        while let Some(at) = open.pop_front() {
-            if preferred(from) >= preferred(at) + 2 {
-                return Some(way(&came_from, from, at));
+fn find_path(layout: &Layout, graph: &TransferGraph) -> Option<Vec<BrokerIndex>> {
+    let preferred = |broker: BrokerIndex| layout.brokers[broker].preferred;
+    let may_lead = |broker: &BrokerIndex| layout.brokers[*broker].may_lead;
+    let brokers: Vec<BrokerIndex> = (0..layout.brokers.len()).filter(may_lead).collect();
+    let min_count = brokers.iter().map(|broker| preferred(*broker)).min()?;
+    let mut overloaded: Vec<BrokerIndex> =
+        brokers.iter().copied().filter(|broker| preferred(*broker) >= min_count + 2).collect();
+    overloaded.sort_by_key(|broker| std::cmp::Reverse(preferred(*broker)));
+    overloaded.into_iter().find_map(|from| {
+        let mut predecessors: BTreeMap<BrokerIndex, BrokerIndex> = BTreeMap::from([(from, from)]);
+        let mut queue = VecDeque::from([from]);
+        while let Some(current) = queue.pop_front() {
+            if preferred(from) >= preferred(current) + 2 {
+                return Some(trace_path(&predecessors, from, current));
             }
-            for next in seats.iter().filter(|next| links.any(at, **next).is_some()) {
-                if !came_from.contains_key(next) {
-                    came_from.insert(*next, at);
-                    open.push_back(*next);
+            for next in brokers.iter().filter(|next| graph.any_partition(current, **next).is_some())
+            {
+                if !predecessors.contains_key(next) {
+                    predecessors.insert(*next, current);
+                    queue.push_back(*next);
                 }
             }
         }
@@ -74,11 +76,15 @@ fn path(layout: &Layout, links: &Links) -> Option<Vec<Seat>> {
     })
 }
 
-fn way(came_from: &BTreeMap<Seat, Seat>, from: Seat, to: Seat) -> Vec<Seat> {
-    let mut way = vec![to];
-    while let Some(last) = way.last().copied().filter(|last| *last != from) {
-        way.push(came_from[&last]);
+fn trace_path(
+    predecessors: &BTreeMap<BrokerIndex, BrokerIndex>,
+    from: BrokerIndex,
+    to: BrokerIndex,
+) -> Vec<BrokerIndex> {
+    let mut path = vec![to];
+    while let Some(last) = path.last().copied().filter(|last| *last != from) {
+        path.push(predecessors[&last]);
     }
-    way.reverse();
-    way
+    path.reverse();
+    path
 }

@@ -37,23 +37,23 @@ mod run;
 
 use layout::Layout;
 
-pub use run::{Hold, Round};
+pub use run::{BalanceBlocker, BalanceRound};
 
 /// Brokers whose bytes differ by less are even enough: moving more than that costs more than it is worth.
-pub const BYTES_APART_MAX: u64 = 1 << 30;
+pub const BYTES_TOLERANCE: u64 = 1 << 30;
 
 /// Bytes of partitions, as far as they are known. Each replica has about as many.
-pub type Sizes = BTreeMap<(TopicId, i32), u64>;
+pub type PartitionSizes = BTreeMap<(TopicId, i32), u64>;
 
 /// What is planned from.
 #[derive(Clone, Debug)]
-pub struct Facts<'a> {
+pub struct PlanInput<'a> {
     /// The cluster. Moves under way count as done.
     pub image: &'a Image,
     /// Who takes replicas.
     pub candidates: Vec<Candidate>,
     /// How large partitions are.
-    pub sizes: &'a Sizes,
+    pub sizes: &'a PartitionSizes,
 }
 
 /// A replica goes from one broker to another.
@@ -73,7 +73,7 @@ pub struct Move {
 
 /// A replica becomes the preferred leader of its partition, and leads.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Lead {
+pub struct LeaderChange {
     /// The topic.
     pub topic_id: TopicId,
     /// The partition's index.
@@ -86,7 +86,7 @@ pub struct Lead {
 
 /// What one broker carries.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Share {
+pub struct BrokerUsage {
     /// Replicas.
     pub replicas: usize,
     /// Their bytes, as far as they are known.
@@ -101,9 +101,9 @@ pub struct Plan {
     /// Moves. Those of one entry go together: two brokers exchange replicas.
     pub moves: Vec<Vec<Move>>,
     /// Leaders, once all moves are done.
-    pub leaders: Vec<Lead>,
+    pub leaders: Vec<LeaderChange>,
     /// What every registered broker carries now, and when all is done.
-    pub shares: BTreeMap<BrokerId, (Share, Share)>,
+    pub usage: BTreeMap<BrokerId, (BrokerUsage, BrokerUsage)>,
 }
 
 impl Plan {
@@ -120,14 +120,14 @@ impl Plan {
 
 /// Plans until all goals are met as far as they can be, or at most `moves_max` moves. Leaders are planned
 /// only behind the last move.
-pub fn plan(facts: &Facts<'_>, moves_max: usize) -> Plan {
-    let mut layout = Layout::of(facts);
-    let before = layout.shares();
-    let (moves, is_cut) = replicas::plan(&mut layout, moves_max);
-    let leaders = if is_cut { Vec::new() } else { leaders::plan(&mut layout) };
-    let after = layout.shares();
-    let shares = before.into_iter().map(|(id, before)| (id, (before, after[&id]))).collect();
-    Plan { moves, leaders, shares }
+pub fn plan(input: &PlanInput<'_>, max_moves: usize) -> Plan {
+    let mut layout = Layout::new(input);
+    let before = layout.usage();
+    let (moves, is_truncated) = replicas::plan(&mut layout, max_moves);
+    let leaders = if is_truncated { Vec::new() } else { leaders::plan(&mut layout) };
+    let after = layout.usage();
+    let usage = before.into_iter().map(|(id, before)| (id, (before, after[&id]))).collect();
+    Plan { moves, leaders, usage }
 }
 
 #[cfg(test)]

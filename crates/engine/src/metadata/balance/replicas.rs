@@ -3,58 +3,65 @@
 
 use std::collections::BTreeSet;
 
-use super::layout::{Layout, Seat, Slot};
-use super::{BYTES_APART_MAX, Move};
+use super::layout::{BrokerIndex, Layout, PartitionIndex};
+use super::{BYTES_TOLERANCE, Move};
 
 /// A replica that may go, from whom and to whom.
-type Step = (Slot, Seat, Seat);
+type PlannedMove = (PartitionIndex, BrokerIndex, BrokerIndex);
 
 /// How many partitions of about the right size are looked at before another size is tried.
-const TRIED_MAX: usize = 8;
+const MAX_CANDIDATES: usize = 8;
 
 /// Plans until nothing comes nearer to its goal, or one more step would be more than `moves_max` moves;
 /// says whether it was that.
-pub(super) fn plan(layout: &mut Layout, moves_max: usize) -> (Vec<Vec<Move>>, bool) {
+pub(super) fn plan(layout: &mut Layout, max_moves: usize) -> (Vec<Vec<Move>>, bool) {
     let mut planned = Vec::new();
-    let mut left = moves_max;
-    let mut stuck = Stuck::default();
+    let mut remaining_moves = max_moves;
+    let mut blocked = BlockedPairs::default();
     // Those whose replicas may share a rack for no reason. Nothing but their own moves changes that.
-    let mut unspread: Vec<Slot> = (0..layout.partitions.len()).rev().collect();
+    let mut to_check_racks: Vec<PartitionIndex> = (0..layout.partitions.len()).rev().collect();
     loop {
-        let next = more_spread(layout, &mut unspread)
+        let next = improve_rack_spread(layout, &mut to_check_racks)
             .map(|step| vec![step])
-            .or_else(|| more_even_counts(layout, &mut stuck).map(|step| vec![step]))
-            .or_else(|| more_even_bytes(layout));
+            .or_else(|| improve_counts(layout, &mut blocked).map(|step| vec![step]))
+            .or_else(|| improve_bytes(layout));
         let Some(steps) = next else { return (planned, false) };
-        if steps.len() > left {
+        if steps.len() > remaining_moves {
             return (planned, true);
         }
-        left -= steps.len();
-        let carry_over = |(slot, from, to)| {
-            stuck.moved(layout, (slot, from, to));
-            unspread.push(slot);
-            layout.carry_over(slot, from, to)
+        remaining_moves -= steps.len();
+        let apply_move = |(partition, from, to)| {
+            blocked.on_move(layout, (partition, from, to));
+            to_check_racks.push(partition);
+            layout.move_replica(partition, from, to)
         };
-        planned.push(steps.into_iter().map(carry_over).collect());
+        planned.push(steps.into_iter().map(apply_move).collect());
     }
 }
 
 /// Goal 1: two replicas in one rack, and another rack with fewer.
-fn more_spread(layout: &Layout, unspread: &mut Vec<Slot>) -> Option<Step> {
-    while let Some(slot) = unspread.pop() {
-        let replicas = &layout.partitions[slot].replicas;
-        let is_twice = |(at, one): (usize, &Seat)| {
-            replicas[..at].iter().any(|other| layout.is_same_rack(*one, *other))
+fn improve_rack_spread(
+    layout: &Layout,
+    to_check_racks: &mut Vec<PartitionIndex>,
+) -> Option<PlannedMove> {
+    while let Some(partition) = to_check_racks.pop() {
+        let replicas = &layout.partitions[partition].replicas;
+        let shares_rack = |(position, broker): (usize, &BrokerIndex)| {
+            replicas[..position].iter().any(|other| layout.is_same_rack(*broker, *other))
         };
-        if !replicas.iter().enumerate().any(is_twice) {
+        if !replicas.iter().enumerate().any(shares_rack) {
             continue;
         }
-        let held = |seat: Seat| layout.holders[seat].held.len();
-        let gives = replicas.iter().copied().filter(|seat| layout.holders[*seat].gives);
-        let steps = gives.flat_map(|from| takers(layout).map(move |to| (slot, from, to)));
+        let replica_count = |broker: BrokerIndex| layout.brokers[broker].replicas.len();
+        let sources =
+            replicas.iter().copied().filter(|broker| layout.brokers[*broker].can_move_replicas);
+        let steps = sources.flat_map(|from| targets(layout).map(move |to| (partition, from, to)));
         let gains = steps.filter_map(|(_, from, to)| {
-            let gain = layout.spread_gain(slot, from, to).filter(|gain| *gain > 0)?;
-            Some(((gain, std::cmp::Reverse(held(to)), held(from)), (slot, from, to)))
+            let gain = layout.spread_gain(partition, from, to).filter(|gain| *gain > 0)?;
+            Some((
+                (gain, std::cmp::Reverse(replica_count(to)), replica_count(from)),
+                (partition, from, to),
+            ))
         });
         if let Some((_, step)) = gains.max_by_key(|(gain, _)| *gain) {
             return Some(step);
@@ -63,108 +70,138 @@ fn more_spread(layout: &Layout, unspread: &mut Vec<Slot>) -> Option<Step> {
     None
 }
 
-fn takers(layout: &Layout) -> impl Iterator<Item = Seat> {
-    (0..layout.holders.len()).filter(|seat| layout.holders[*seat].takes)
+fn targets(layout: &Layout) -> impl Iterator<Item = BrokerIndex> {
+    (0..layout.brokers.len()).filter(|broker| layout.brokers[*broker].accepts_replicas)
 }
 
 /// Pairs of who may give and who may take, that which is furthest apart first; `apart` says how far, if it
 /// is too far.
-fn pairs(
+fn unbalanced_pairs(
     layout: &Layout,
-    apart: impl Fn(Seat, Seat) -> Option<u64>,
-) -> impl Iterator<Item = (Seat, Seat)> {
-    let givers = (0..layout.holders.len()).filter(|seat| layout.holders[*seat].gives);
-    let mut pairs: Vec<(u64, Seat, Seat)> = givers
-        .flat_map(|from| takers(layout).map(move |to| (from, to)))
-        .filter_map(|(from, to)| Some((apart(from, to)?, from, to)))
+    imbalance: impl Fn(BrokerIndex, BrokerIndex) -> Option<u64>,
+) -> impl Iterator<Item = (BrokerIndex, BrokerIndex)> {
+    let sources =
+        (0..layout.brokers.len()).filter(|broker| layout.brokers[*broker].can_move_replicas);
+    let mut pairs: Vec<(u64, BrokerIndex, BrokerIndex)> = sources
+        .flat_map(|from| targets(layout).map(move |to| (from, to)))
+        .filter_map(|(from, to)| Some((imbalance(from, to)?, from, to)))
         .collect();
-    pairs.sort_by_key(|(apart, ..)| std::cmp::Reverse(*apart));
+    pairs.sort_by_key(|(imbalance, ..)| std::cmp::Reverse(*imbalance));
     pairs.into_iter().map(|(_, from, to)| (from, to))
 }
 
 /// Goal 2. Of what may go, it takes the replica whose size makes bytes even as well.
-fn more_even_counts(layout: &Layout, stuck: &mut Stuck) -> Option<Step> {
-    let apart = |from: Seat, to: Seat| {
-        let held = |seat: Seat| layout.holders[seat].held.len();
-        held(from).checked_sub(held(to)).filter(|apart| *apart >= 2).map(|apart| apart as u64)
+fn improve_counts(layout: &Layout, blocked: &mut BlockedPairs) -> Option<PlannedMove> {
+    let imbalance = |from: BrokerIndex, to: BrokerIndex| {
+        let replica_count = |broker: BrokerIndex| layout.brokers[broker].replicas.len();
+        replica_count(from)
+            .checked_sub(replica_count(to))
+            .filter(|imbalance| *imbalance >= 2)
+            .map(|imbalance| imbalance as u64)
     };
-    pairs(layout, apart).find_map(|(from, to)| {
-        if stuck.0.contains(&(from, to)) {
+    unbalanced_pairs(layout, imbalance).find_map(|(from, to)| {
+        if blocked.0.contains(&(from, to)) {
             return None;
         }
-        let bytes = |seat: Seat| layout.holders[seat].bytes;
+        let bytes = |broker: BrokerIndex| layout.brokers[broker].bytes;
         let size = bytes(from).saturating_sub(bytes(to)) / 2;
-        let found = about(layout, from, size).find(|slot| layout.fits(*slot, from, to));
+        let found = replicas_by_size_near(layout, from, size)
+            .find(|partition| layout.can_move(*partition, from, to));
         if found.is_none() {
-            stuck.0.insert((from, to));
+            blocked.0.insert((from, to));
         }
-        found.map(|slot| (slot, from, to))
+        found.map(|partition| (partition, from, to))
     })
 }
 
 /// Goal 3: a replica goes if its taker has fewer replicas, else two are exchanged.
-fn more_even_bytes(layout: &Layout) -> Option<Vec<Step>> {
-    let bytes = |seat: Seat| layout.holders[seat].bytes;
+fn improve_bytes(layout: &Layout) -> Option<Vec<PlannedMove>> {
+    let bytes = |broker: BrokerIndex| layout.brokers[broker].bytes;
     let (count, total) =
-        takers(layout).fold((0, 0), |(count, total), seat| (count + 1, total + bytes(seat)));
+        targets(layout).fold((0, 0), |(count, total), broker| (count + 1, total + bytes(broker)));
     let mean = total.checked_div(count)?;
-    let may_be_apart = BYTES_APART_MAX.max(mean / 10);
-    let apart = |from: Seat, to: Seat| {
-        bytes(from).checked_sub(bytes(to)).filter(|apart| *apart > may_be_apart)
+    let tolerance = BYTES_TOLERANCE.max(mean / 10);
+    let imbalance = |from: BrokerIndex, to: BrokerIndex| {
+        bytes(from).checked_sub(bytes(to)).filter(|imbalance| *imbalance > tolerance)
     };
-    pairs(layout, apart).find_map(|(from, to)| {
-        let apart = bytes(from) - bytes(to);
+    unbalanced_pairs(layout, imbalance).find_map(|(from, to)| {
+        let imbalance = bytes(from) - bytes(to);
         // How far from even the two are after such a step.
-        let left = |gained: u64| (apart / 2).abs_diff(gained);
-        let alone = alone(layout, (from, to), apart);
-        let exchange = exchange(layout, (from, to), apart);
-        match (alone, exchange) {
-            (Some((gained, one)), Some((more, _))) if left(gained) <= left(more) => Some(vec![one]),
-            (_, Some((_, both))) => Some(both),
-            (Some((_, one)), None) => Some(vec![one]),
+        let residual = |moved_bytes: u64| (imbalance / 2).abs_diff(moved_bytes);
+        let single = best_single_move(layout, (from, to), imbalance);
+        let swap = best_swap(layout, (from, to), imbalance);
+        match (single, swap) {
+            (Some((moved_bytes, single_move)), Some((swapped_bytes, _)))
+                if residual(moved_bytes) <= residual(swapped_bytes) =>
+            {
+                Some(vec![single_move])
+            }
+            (_, Some((_, swap_moves))) => Some(swap_moves),
+            (Some((_, single_move)), None) => Some(vec![single_move]),
             (None, None) => None,
         }
     })
 }
 
 /// The best replica that may go without another in return, and its bytes.
-fn alone(layout: &Layout, (from, to): (Seat, Seat), apart: u64) -> Option<(u64, Step)> {
-    let held = |seat: Seat| layout.holders[seat].held.len();
-    if held(from) <= held(to) {
+fn best_single_move(
+    layout: &Layout,
+    (from, to): (BrokerIndex, BrokerIndex),
+    imbalance: u64,
+) -> Option<(u64, PlannedMove)> {
+    let replica_count = |broker: BrokerIndex| layout.brokers[broker].replicas.len();
+    if replica_count(from) <= replica_count(to) {
         return None;
     }
-    let size = |slot: Slot| layout.partitions[slot].bytes;
-    let may_go = |slot: &Slot| (1..apart).contains(&size(*slot)) && layout.fits(*slot, from, to);
-    let slot = about(layout, from, apart / 2).take(TRIED_MAX).find(may_go)?;
-    Some((size(slot), (slot, from, to)))
+    let size = |partition: PartitionIndex| layout.partitions[partition].bytes;
+    let is_suitable = |partition: &PartitionIndex| {
+        (1..imbalance).contains(&size(*partition)) && layout.can_move(*partition, from, to)
+    };
+    let partition = replicas_by_size_near(layout, from, imbalance / 2)
+        .take(MAX_CANDIDATES)
+        .find(is_suitable)?;
+    Some((size(partition), (partition, from, to)))
 }
 
 /// The two replicas whose exchange brings both brokers nearest to each other, and by how many bytes.
-fn exchange(layout: &Layout, (from, to): (Seat, Seat), apart: u64) -> Option<(u64, Vec<Step>)> {
-    if !layout.holders[from].takes {
+fn best_swap(
+    layout: &Layout,
+    (from, to): (BrokerIndex, BrokerIndex),
+    imbalance: u64,
+) -> Option<(u64, Vec<PlannedMove>)> {
+    if !layout.brokers[from].accepts_replicas {
         return None;
     }
-    let size = |slot: Slot| layout.partitions[slot].bytes;
-    let large = layout.holders[from].held.iter().rev().take_while(|(bytes, _)| *bytes > 0);
-    let large = large.filter(|(_, slot)| layout.fits(*slot, from, to));
-    let exchanges = large.filter_map(|(bytes, slot)| {
-        let gained = |other: Slot| bytes.checked_sub(size(other)).filter(|it| *it > 0);
-        let may_return = |other: &Slot| {
-            gained(*other).is_some_and(|it| it < apart) && layout.fits(*other, to, from)
+    let size = |partition: PartitionIndex| layout.partitions[partition].bytes;
+    let large = layout.brokers[from].replicas.iter().rev().take_while(|(bytes, _)| *bytes > 0);
+    let large = large.filter(|(_, partition)| layout.can_move(*partition, from, to));
+    let swaps = large.filter_map(|(bytes, partition)| {
+        let moved_bytes =
+            |other: PartitionIndex| bytes.checked_sub(size(other)).filter(|it| *it > 0);
+        let is_suitable = |other: &PartitionIndex| {
+            moved_bytes(*other).is_some_and(|it| it < imbalance)
+                && layout.can_move(*other, to, from)
         };
-        let wanted = bytes.saturating_sub(apart / 2);
-        let other = about(layout, to, wanted).take(TRIED_MAX).find(may_return)?;
-        Some((gained(other)?, *slot, other))
+        let ideal_size = bytes.saturating_sub(imbalance / 2);
+        let other =
+            replicas_by_size_near(layout, to, ideal_size).take(MAX_CANDIDATES).find(is_suitable)?;
+        Some((moved_bytes(other)?, *partition, other))
     });
-    let best = exchanges.min_by_key(|(gained, ..)| (apart / 2).abs_diff(*gained));
-    best.map(|(gained, slot, other)| (gained, vec![(slot, from, to), (other, to, from)]))
+    let best = swaps.min_by_key(|(moved_bytes, ..)| (imbalance / 2).abs_diff(*moved_bytes));
+    best.map(|(moved_bytes, partition, other)| {
+        (moved_bytes, vec![(partition, from, to), (other, to, from)])
+    })
 }
 
 /// What a broker holds, that which is nearest to a size first.
-fn about(layout: &Layout, seat: Seat, size: u64) -> impl Iterator<Item = Slot> {
-    let held = &layout.holders[seat].held;
-    let mut larger = held.range((size, 0)..).peekable();
-    let mut smaller = held.range(..(size, 0)).rev().peekable();
+fn replicas_by_size_near(
+    layout: &Layout,
+    broker: BrokerIndex,
+    size: u64,
+) -> impl Iterator<Item = PartitionIndex> {
+    let replicas = &layout.brokers[broker].replicas;
+    let mut larger = replicas.range((size, 0)..).peekable();
+    let mut smaller = replicas.range(..(size, 0)).rev().peekable();
     std::iter::from_fn(move || {
         let above = larger.peek().map(|(bytes, _)| bytes - size);
         let below = smaller.peek().map(|(bytes, _)| size - bytes);
@@ -173,20 +210,21 @@ fn about(layout: &Layout, seat: Seat, size: u64) -> impl Iterator<Item = Slot> {
             (above, _) => above.is_some(),
         };
         let next = if is_larger { larger.next() } else { smaller.next() };
-        next.map(|(_, slot)| *slot)
+        next.map(|(_, partition)| *partition)
     })
 }
 
 /// Pairs of brokers between which nothing can go: not looked at again until that may have changed.
 #[derive(Default)]
-struct Stuck(BTreeSet<(Seat, Seat)>);
+struct BlockedPairs(BTreeSet<(BrokerIndex, BrokerIndex)>);
 
-impl Stuck {
-    fn moved(&mut self, layout: &Layout, (slot, from, to): Step) {
+impl BlockedPairs {
+    fn on_move(&mut self, layout: &Layout, (partition, from, to): PlannedMove) {
         let is_other_rack = !layout.is_same_rack(from, to);
-        let holds = |seat: Seat| layout.partitions[slot].replicas.contains(&seat);
-        self.0.retain(|(giver, taker)| {
-            *giver != to && !(holds(*giver) && (is_other_rack || *taker == from))
+        let has_replica =
+            |broker: BrokerIndex| layout.partitions[partition].replicas.contains(&broker);
+        self.0.retain(|(source, target)| {
+            *source != to && !(has_replica(*source) && (is_other_rack || *target == from))
         });
     }
 }

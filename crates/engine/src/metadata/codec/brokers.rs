@@ -14,17 +14,17 @@ impl Writer<'_> {
         self.bytes(&broker.directory.0);
         self.len(broker.listeners.len());
         for listener in &broker.listeners {
-            self.text(&listener.name);
-            self.text(&listener.host);
+            self.string(&listener.name);
+            self.string(&listener.host);
             self.bytes(&listener.port.to_be_bytes());
         }
-        self.optional(broker.rack.as_deref());
+        self.optional_string(broker.rack.as_deref());
         self.bool(broker.fenced);
         self.bool(broker.in_controlled_shutdown);
         self.bool(broker.cordoned);
         self.len(broker.features.len());
         for SupportedFeature { name, min, max } in &broker.features {
-            self.text(name);
+            self.string(name);
             self.bytes(&min.to_be_bytes());
             self.bytes(&max.to_be_bytes());
         }
@@ -44,13 +44,13 @@ impl Reader<'_> {
         let listeners = (0..listeners)
             .map(|_| {
                 Ok(Listener {
-                    name: self.text("listener")?.to_string(),
-                    host: self.text("host")?.to_string(),
+                    name: self.string("listener")?.to_string(),
+                    host: self.string("host")?.to_string(),
                     port: self.array("port").map(u16::from_be_bytes)?,
                 })
             })
             .collect::<Result<_, _>>()?;
-        let rack = self.optional("rack")?;
+        let rack = self.optional_string("rack")?;
         Ok(Broker {
             epoch,
             incarnation,
@@ -70,7 +70,7 @@ impl Reader<'_> {
         let features = self.len(8, "features")?;
         let features = (0..features).map(|_| {
             Ok(SupportedFeature {
-                name: self.text("feature")?,
+                name: self.string("feature")?,
                 min: self.i16("least level")?,
                 max: self.i16("newest level")?,
             })

@@ -4,8 +4,10 @@ use proptest::prelude::*;
 
 use super::{DecodeRecordError, Record};
 use crate::ids::{BrokerId, LeaderEpoch};
-use crate::metadata::{Broker, Drain, Lease, Life, Partition, Resource, SupportedFeature};
-use crate::tier::{ObjectId, Tier};
+use crate::metadata::{
+    Broker, ClusterIncarnation, Drain, Lease, Partition, Resource, SupportedFeature,
+};
+use crate::tier::{ManifestPointer, ObjectId};
 
 fn broker_ids() -> impl Strategy<Value = Vec<BrokerId>> {
     prop::collection::vec((0..=i32::MAX).prop_map(BrokerId), 0..5)
@@ -55,19 +57,19 @@ fn broker() -> impl Strategy<Value = Broker> {
     let ids = any::<[[u8; 16]; 2]>();
     let feature = (".*", any::<i16>(), any::<i16>())
         .prop_map(|(name, min, max)| SupportedFeature { name: name.into(), min, max });
-    let texts = (prop::option::of(".*"), prop::collection::vec(feature, 0..3));
-    (any::<i64>(), ids, listeners, texts, any::<[bool; 4]>()).prop_map(
-        |(epoch, [incarnation, directory], listeners, (rack, features), is)| Broker {
+    let rack_and_features = (prop::option::of(".*"), prop::collection::vec(feature, 0..3));
+    (any::<i64>(), ids, listeners, rack_and_features, any::<[bool; 4]>()).prop_map(
+        |(epoch, [incarnation, directory], listeners, (rack, features), flags)| Broker {
             epoch,
             incarnation: wire::Uuid(incarnation),
             directory: wire::Uuid(directory),
             listeners,
             rack: rack.map(Into::into),
             features,
-            fenced: is[0],
-            in_controlled_shutdown: is[1],
-            cordoned: is[2],
-            is_controller_only: is[3],
+            fenced: flags[0],
+            in_controlled_shutdown: flags[1],
+            cordoned: flags[2],
+            is_controller_only: flags[3],
         },
     )
 }
@@ -80,12 +82,12 @@ fn lease() -> impl Strategy<Value = Lease> {
     })
 }
 
-fn tier() -> impl Strategy<Value = Tier> {
+fn manifest_pointer() -> impl Strategy<Value = ManifestPointer> {
     (any::<[i64; 3]>(), any::<[i32; 2]>(), any::<u128>(), any::<u32>()).prop_map(
-        |([start, end, cleaned], [generation, epoch], manifest, crc)| Tier {
+        |([start, end, cleaned], [generation, epoch], manifest, crc)| ManifestPointer {
             start,
             end,
-            cleaned,
+            cleaned_offset: cleaned,
             generation,
             epoch: LeaderEpoch(epoch),
             manifest: ObjectId(manifest),
@@ -101,13 +103,13 @@ fn record() -> impl Strategy<Value = Record> {
         ".*".prop_map(|id: String| Record::Cluster { cluster_id: id.into() }),
         (".*", any::<i16>()).prop_map(|(name, level)| Record::Feature { name: name.into(), level }),
         (broker_id(), broker()).prop_map(|(id, broker)| Record::RegisterBroker { id, broker }),
-        (broker_id(), any::<i64>(), any::<[bool; 3]>()).prop_map(|(id, epoch, is)| {
+        (broker_id(), any::<i64>(), any::<[bool; 3]>()).prop_map(|(id, epoch, flags)| {
             Record::ChangeBroker {
                 id,
                 epoch,
-                fenced: is[0],
-                in_controlled_shutdown: is[1],
-                cordoned: is[2],
+                fenced: flags[0],
+                in_controlled_shutdown: flags[1],
+                cordoned: flags[2],
             }
         }),
         (broker_id(), any::<i64>()).prop_map(|(id, epoch)| Record::UnregisterBroker { id, epoch }),
@@ -115,7 +117,7 @@ fn record() -> impl Strategy<Value = Record> {
         (broker_id(), prop::sample::select(vec![None, Some(Drain::Leadership), Some(Drain::All)]))
             .prop_map(|(id, drain)| Record::Drain { id, drain }),
         prop::option::of(lease()).prop_map(|lease| Record::Lease { lease }),
-        any::<bool>().prop_map(|is_asked| Record::Balance { is_asked }),
+        any::<bool>().prop_map(|is_requested| Record::Balance { is_requested }),
         (id(), ".*").prop_map(|(id, name)| Record::Topic { id, name: name.into() }),
         (id(), any::<i32>(), partition()).prop_map(|(topic_id, index, partition)| {
             Record::Partition { topic_id, index, partition }
@@ -129,19 +131,22 @@ fn record() -> impl Strategy<Value = Record> {
             Record::Config { resource, key: key.into(), value: value.map(Into::into) }
         }),
         any::<i64>().prop_map(|next| Record::ProducerIds { next }),
-        (id(), any::<i32>(), tier()).prop_map(|(topic_id, index, tier)| Record::Tier {
-            topic_id,
-            index,
-            tier
+        (id(), any::<i32>(), manifest_pointer()).prop_map(|(topic_id, index, pointer)| {
+            Record::ManifestPointer { topic_id, index, pointer }
         }),
-        (id(), any::<bool>()).prop_map(|(topic_id, is_left)| Record::Remnant { topic_id, is_left }),
-        prop::option::of((any::<u64>(), id())).prop_map(|life| {
-            Record::Life { life: life.map(|(number, id)| Life { number, id }) }
+        (id(), any::<bool>()).prop_map(|(topic_id, is_pending)| Record::PendingRemoteDeletion {
+            topic_id,
+            is_pending
+        }),
+        prop::option::of((any::<u64>(), id())).prop_map(|incarnation| {
+            Record::ClusterIncarnation {
+                incarnation: incarnation.map(|(number, id)| ClusterIncarnation { number, id }),
+            }
         }),
     ]
 }
 
-fn bytes_of(record: &Record) -> Vec<u8> {
+fn encode(record: &Record) -> Vec<u8> {
     let mut bytes = Vec::new();
     record.encode(&mut bytes);
     bytes
@@ -149,45 +154,48 @@ fn bytes_of(record: &Record) -> Vec<u8> {
 
 proptest! {
     #[test]
-    fn a_record_survives_its_bytes(record in record()) {
-        prop_assert_eq!(Record::decode(&bytes_of(&record)), Ok(record));
+    fn record_round_trips(record in record()) {
+        prop_assert_eq!(Record::decode(&encode(&record)), Ok(record));
     }
 
     #[test]
-    fn every_shorter_and_longer_record_is_refused(record in record()) {
-        let mut bytes = bytes_of(&record);
+    fn truncated_record_and_trailing_bytes_are_rejected(record in record()) {
+        let mut bytes = encode(&record);
         for len in 0..bytes.len() {
             prop_assert!(Record::decode(&bytes[..len]).is_err());
         }
         bytes.push(0);
-        prop_assert_eq!(Record::decode(&bytes), Err(DecodeRecordError::Trailing(1)));
+        prop_assert_eq!(Record::decode(&bytes), Err(DecodeRecordError::TrailingBytes(1)));
     }
 
     #[test]
-    fn hostile_bytes_cost_an_error_at_most(
+    fn corrupt_bytes_never_panic(
         record in record(),
-        at: prop::sample::Index,
+        position: prop::sample::Index,
         byte: u8,
         noise in prop::collection::vec(any::<u8>(), 0..64),
     ) {
-        let mut bytes = bytes_of(&record);
-        let at = at.index(bytes.len());
-        bytes[at] = byte;
+        let mut bytes = encode(&record);
+        let position = position.index(bytes.len());
+        bytes[position] = byte;
         if let Ok(decoded) = Record::decode(&bytes) {
-            prop_assert_eq!(bytes_of(&decoded), bytes);
+            prop_assert_eq!(encode(&decoded), bytes);
         }
         let _ = Record::decode(&noise);
     }
 }
 
 #[test]
-fn a_length_that_is_not_there_allocates_nothing() {
-    let claimed = [[super::CLUSTER, 0], [0x7f, 0xff], [0xff, 0xff]].concat();
-    assert_eq!(Record::decode(&claimed), Err(DecodeRecordError::Short { field: "cluster id" }));
+fn oversized_length_is_rejected_before_allocating() {
+    let oversized = [[super::CLUSTER, 0], [0x7f, 0xff], [0xff, 0xff]].concat();
+    assert_eq!(
+        Record::decode(&oversized),
+        Err(DecodeRecordError::Truncated { field: "cluster id" })
+    );
 }
 
 #[test]
-fn a_newer_build_is_named() {
+fn unknown_kind_or_version_is_reported() {
     for (bytes, kind, version) in [([99, 0], 99, 0), ([1, 1], 1, 1), ([0, 0], 0, 0)] {
         let error = Record::decode(&bytes).unwrap_err();
         assert_eq!(error, DecodeRecordError::Unknown { kind, version });
@@ -195,7 +203,7 @@ fn a_newer_build_is_named() {
 }
 
 #[test]
-fn a_broker_that_was_registered_before_there_were_features_supports_none() {
+fn version_0_registration_has_no_features() {
     let mut bytes = vec![super::REGISTER_BROKER, 0];
     bytes.extend([0, 0, 0, 4]);
     bytes.extend(9i64.to_be_bytes());
@@ -211,7 +219,7 @@ fn a_broker_that_was_registered_before_there_were_features_supports_none() {
 }
 
 #[test]
-fn the_bytes_of_a_partition_stay_what_they_are() {
+fn partition_encoding_is_stable() {
     let record = Record::Partition {
         topic_id: wire::Uuid([7; 16]),
         index: 3,
@@ -233,25 +241,25 @@ fn the_bytes_of_a_partition_stay_what_they_are() {
     for number in [3, -1, 1, 2, 2, 1, 2, 1, 2, 1, 1, 0, 0i32] {
         expected.extend(number.to_be_bytes());
     }
-    assert_eq!(bytes_of(&record), expected);
+    assert_eq!(encode(&record), expected);
 }
 
 #[test]
-fn the_bytes_of_a_tier_stay_what_they_are() {
-    let tier = Tier {
+fn manifest_pointer_encoding_is_stable() {
+    let pointer = ManifestPointer {
         start: 1,
         end: 3,
-        cleaned: 2,
+        cleaned_offset: 2,
         generation: 3,
         epoch: LeaderEpoch(4),
         manifest: ObjectId(u128::from_be_bytes([5; 16])),
         crc: 6,
     };
-    let record = Record::Tier { topic_id: wire::Uuid([7; 16]), index: 8, tier };
+    let record = Record::ManifestPointer { topic_id: wire::Uuid([7; 16]), index: 8, pointer };
     let mut expected = vec![16, 0];
     expected.extend([7; 16]);
     expected.extend([8, 0, 1, 0, 3, 0, 2, 3, 4i32].into_iter().flat_map(i32::to_be_bytes));
     expected.extend([5; 16]);
     expected.extend([0, 0, 0, 6]);
-    assert_eq!(bytes_of(&record), expected);
+    assert_eq!(encode(&record), expected);
 }

@@ -16,7 +16,7 @@ impl Writer<'_> {
         match resource {
             Resource::Topic(name) => {
                 self.u8(RESOURCE_TOPIC);
-                self.text(name);
+                self.string(name);
             }
             Resource::Broker(id) => {
                 self.u8(RESOURCE_BROKER);
@@ -25,15 +25,15 @@ impl Writer<'_> {
             Resource::AllBrokers => self.u8(RESOURCE_ALL_BROKERS),
             Resource::Group(id) => {
                 self.u8(RESOURCE_GROUP);
-                self.text(id);
+                self.string(id);
             }
             Resource::ClientMetrics(name) => {
                 self.u8(RESOURCE_CLIENT_METRICS);
-                self.text(name);
+                self.string(name);
             }
             Resource::GroupAuthors(id) => {
                 self.u8(RESOURCE_GROUP_AUTHORS);
-                self.text(id);
+                self.string(id);
             }
         }
     }
@@ -42,12 +42,12 @@ impl Writer<'_> {
 impl Reader<'_> {
     pub(super) fn resource(&mut self) -> Result<Resource, DecodeRecordError> {
         match self.u8("resource")? {
-            RESOURCE_TOPIC => self.text("resource").map(Resource::Topic),
+            RESOURCE_TOPIC => self.string("resource").map(Resource::Topic),
             RESOURCE_BROKER => self.broker_id("resource").map(Resource::Broker),
             RESOURCE_ALL_BROKERS => Ok(Resource::AllBrokers),
-            RESOURCE_GROUP => self.text("resource").map(Resource::Group),
-            RESOURCE_CLIENT_METRICS => self.text("resource").map(Resource::ClientMetrics),
-            RESOURCE_GROUP_AUTHORS => self.text("resource").map(Resource::GroupAuthors),
+            RESOURCE_GROUP => self.string("resource").map(Resource::Group),
+            RESOURCE_CLIENT_METRICS => self.string("resource").map(Resource::ClientMetrics),
+            RESOURCE_GROUP_AUTHORS => self.string("resource").map(Resource::GroupAuthors),
             _ => Err(DecodeRecordError::Invalid { field: "resource" }),
         }
     }

@@ -23,13 +23,13 @@ use super::record::Record;
 pub enum DecodeRecordError {
     /// The bytes end inside a field.
     #[error("the record is truncated in field {field}")]
-    Short {
+    Truncated {
         /// The field.
         field: &'static str,
     },
     /// Bytes are left over.
     #[error("{0} unexpected bytes at the end of the record")]
-    Trailing(usize),
+    TrailingBytes(usize),
     /// Written by a newer build.
     #[error(
         "unknown metadata record: kind {kind} version {version}; hint: it was written by a newer \
@@ -71,9 +71,9 @@ const BROKER_EPOCHS: u8 = 12;
 const DRAIN: u8 = 13;
 const LEASE: u8 = 14;
 const BALANCE: u8 = 15;
-const TIER: u8 = 16;
-const REMNANT: u8 = 17;
-const LIFE: u8 = 18;
+const MANIFEST_POINTER: u8 = 16;
+const PENDING_REMOTE_DELETION: u8 = 17;
+const CLUSTER_INCARNATION: u8 = 18;
 const ACL: u8 = 19;
 const CREDENTIAL: u8 = 20;
 const QUOTA: u8 = 21;
@@ -84,12 +84,12 @@ impl Record {
         let mut w = Writer { out };
         match self {
             Self::Cluster { cluster_id } => {
-                w.head(CLUSTER);
-                w.text(cluster_id);
+                w.header(CLUSTER);
+                w.string(cluster_id);
             }
             Self::Feature { name, level } => {
-                w.head(FEATURE);
-                w.text(name);
+                w.header(FEATURE);
+                w.string(name);
                 w.bytes(&level.to_be_bytes());
             }
             Self::RegisterBroker { id, broker } => {
@@ -100,7 +100,7 @@ impl Record {
                 w.broker(broker);
             }
             Self::ChangeBroker { id, epoch, fenced, in_controlled_shutdown, cordoned } => {
-                w.head(CHANGE_BROKER);
+                w.header(CHANGE_BROKER);
                 w.i32(id.0);
                 w.i64(*epoch);
                 w.bool(*fenced);
@@ -108,31 +108,31 @@ impl Record {
                 w.bool(*cordoned);
             }
             Self::UnregisterBroker { id, epoch } => {
-                w.head(UNREGISTER_BROKER);
+                w.header(UNREGISTER_BROKER);
                 w.i32(id.0);
                 w.i64(*epoch);
             }
             Self::Drain { id, drain } => {
-                w.head(DRAIN);
+                w.header(DRAIN);
                 w.i32(id.0);
                 w.drain(*drain);
             }
             Self::Lease { lease } => {
-                w.head(LEASE);
+                w.header(LEASE);
                 w.lease(lease.as_ref());
             }
-            Self::Balance { is_asked } => {
-                w.head(BALANCE);
-                w.bool(*is_asked);
+            Self::Balance { is_requested } => {
+                w.header(BALANCE);
+                w.bool(*is_requested);
             }
             Self::BrokerEpochs { last } => {
-                w.head(BROKER_EPOCHS);
+                w.header(BROKER_EPOCHS);
                 w.i64(*last);
             }
             Self::Topic { id, name } => {
-                w.head(TOPIC);
+                w.header(TOPIC);
                 w.bytes(&id.0);
-                w.text(name);
+                w.string(name);
             }
             Self::Partition { topic_id, index, partition } => {
                 let version =
@@ -143,59 +143,59 @@ impl Record {
                 w.partition(partition);
             }
             Self::RemoveTopic { id } => {
-                w.head(REMOVE_TOPIC);
+                w.header(REMOVE_TOPIC);
                 w.bytes(&id.0);
             }
             Self::ClaimTopic { topic_id, owner } => {
-                w.head(CLAIM_TOPIC);
+                w.header(CLAIM_TOPIC);
                 w.bytes(&topic_id.0);
-                w.optional(owner.as_deref());
+                w.optional_string(owner.as_deref());
             }
             Self::Config { resource, key, value } => {
-                w.head(CONFIG);
+                w.header(CONFIG);
                 w.resource(resource);
-                w.text(key);
-                w.optional(value.as_deref());
+                w.string(key);
+                w.optional_string(value.as_deref());
             }
             Self::ProducerIds { next } => {
-                w.head(PRODUCER_IDS);
+                w.header(PRODUCER_IDS);
                 w.i64(*next);
             }
-            Self::Tier { topic_id, index, tier } => {
-                w.head(TIER);
+            Self::ManifestPointer { topic_id, index, pointer } => {
+                w.header(MANIFEST_POINTER);
                 w.bytes(&topic_id.0);
                 w.i32(*index);
-                w.tier(tier);
+                w.manifest_pointer(pointer);
             }
-            Self::Remnant { topic_id, is_left } => {
-                w.head(REMNANT);
+            Self::PendingRemoteDeletion { topic_id, is_pending } => {
+                w.header(PENDING_REMOTE_DELETION);
                 w.bytes(&topic_id.0);
-                w.bool(*is_left);
+                w.bool(*is_pending);
             }
             Self::Security(record) => w.security(record),
-            Self::Life { life } => {
-                w.head(LIFE);
-                w.life(*life);
+            Self::ClusterIncarnation { incarnation } => {
+                w.header(CLUSTER_INCARNATION);
+                w.incarnation(*incarnation);
             }
         }
     }
 
     /// Reads one record, which takes all of `bytes`.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeRecordError> {
-        let mut r = Reader { left: bytes };
+        let mut r = Reader { remaining: bytes };
         let kind = r.u8("kind")?;
         let version = r.u8("version")?;
-        let newest = match kind {
+        let max_version = match kind {
             REGISTER_BROKER => REGISTER_BROKER_VERSION,
             PARTITION => PARTITION_VERSION,
             _ => VERSION,
         };
-        if version > newest {
+        if version > max_version {
             return Err(DecodeRecordError::Unknown { kind, version });
         }
         let record = match kind {
-            CLUSTER => Self::Cluster { cluster_id: r.text("cluster id")? },
-            FEATURE => Self::Feature { name: r.text("feature")?, level: r.i16("level")? },
+            CLUSTER => Self::Cluster { cluster_id: r.string("cluster id")? },
+            FEATURE => Self::Feature { name: r.string("feature")?, level: r.i16("level")? },
             REGISTER_BROKER => {
                 Self::RegisterBroker { id: r.broker_id("broker")?, broker: r.broker(version)? }
             }
@@ -211,39 +211,43 @@ impl Record {
             }
             DRAIN => Self::Drain { id: r.broker_id("broker")?, drain: r.drain()? },
             LEASE => Self::Lease { lease: r.lease()? },
-            BALANCE => Self::Balance { is_asked: r.bool("balance")? },
+            BALANCE => Self::Balance { is_requested: r.bool("balance")? },
             BROKER_EPOCHS => Self::BrokerEpochs { last: r.i64("last")? },
-            TOPIC => Self::Topic { id: r.uuid("topic id")?, name: r.text("topic")? },
+            TOPIC => Self::Topic { id: r.uuid("topic id")?, name: r.string("topic")? },
             PARTITION => Self::Partition {
                 topic_id: r.uuid("topic id")?,
                 index: r.i32("index")?,
                 partition: r.partition(version)?,
             },
             REMOVE_TOPIC => Self::RemoveTopic { id: r.uuid("topic id")? },
-            CLAIM_TOPIC => {
-                Self::ClaimTopic { topic_id: r.uuid("topic id")?, owner: r.optional("owner")? }
-            }
+            CLAIM_TOPIC => Self::ClaimTopic {
+                topic_id: r.uuid("topic id")?,
+                owner: r.optional_string("owner")?,
+            },
             CONFIG => Self::Config {
                 resource: r.resource()?,
-                key: r.text("key")?,
-                value: r.optional("value")?,
+                key: r.string("key")?,
+                value: r.optional_string("value")?,
             },
             PRODUCER_IDS => Self::ProducerIds { next: r.i64("next")? },
-            TIER => Self::Tier {
+            MANIFEST_POINTER => Self::ManifestPointer {
                 topic_id: r.uuid("topic id")?,
                 index: r.i32("index")?,
-                tier: r.tier()?,
+                pointer: r.manifest_pointer()?,
             },
             ACL => Self::Security(r.acl()?),
             CREDENTIAL => Self::Security(r.credential()?),
             QUOTA => Self::Security(r.quota()?),
-            LIFE => Self::Life { life: r.life()? },
-            REMNANT => Self::Remnant { topic_id: r.uuid("topic id")?, is_left: r.bool("is left")? },
+            CLUSTER_INCARNATION => Self::ClusterIncarnation { incarnation: r.incarnation()? },
+            PENDING_REMOTE_DELETION => Self::PendingRemoteDeletion {
+                topic_id: r.uuid("topic id")?,
+                is_pending: r.bool("is left")?,
+            },
             _ => return Err(DecodeRecordError::Unknown { kind, version }),
         };
-        match r.left.len() {
+        match r.remaining.len() {
             0 => Ok(record),
-            left => Err(DecodeRecordError::Trailing(left)),
+            trailing => Err(DecodeRecordError::TrailingBytes(trailing)),
         }
     }
 }

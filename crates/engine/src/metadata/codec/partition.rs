@@ -6,11 +6,11 @@ use crate::ids::{BrokerId, LeaderEpoch};
 use crate::metadata::image::{LogTruncation, Partition};
 
 /// How "no leader" is written.
-const NOBODY: i32 = -1;
+const NO_LEADER: i32 = -1;
 
 impl Writer<'_> {
     pub(super) fn partition(&mut self, partition: &Partition) {
-        self.i32(partition.leader.map_or(NOBODY, |leader| leader.0));
+        self.i32(partition.leader.map_or(NO_LEADER, |leader| leader.0));
         self.i32(partition.leader_epoch.0);
         self.i32(partition.partition_epoch);
         self.broker_ids(&partition.replicas);
@@ -32,7 +32,7 @@ impl Writer<'_> {
 impl Reader<'_> {
     pub(super) fn partition(&mut self, version: u8) -> Result<Partition, DecodeRecordError> {
         let leader = match self.i32("leader")? {
-            NOBODY => None,
+            NO_LEADER => None,
             id if id >= 0 => Some(BrokerId(id)),
             _ => return Err(DecodeRecordError::Invalid { field: "leader" }),
         };

@@ -10,7 +10,7 @@ pub(super) struct Writer<'a> {
 }
 
 impl Writer<'_> {
-    pub(super) fn head(&mut self, kind: u8) {
+    pub(super) fn header(&mut self, kind: u8) {
         self.bytes(&[kind, VERSION]);
     }
 
@@ -22,8 +22,8 @@ impl Writer<'_> {
         self.out.push(number);
     }
 
-    pub(super) fn bool(&mut self, is: bool) {
-        self.u8(u8::from(is));
+    pub(super) fn bool(&mut self, value: bool) {
+        self.u8(u8::from(value));
     }
 
     pub(super) fn i32(&mut self, number: i32) {
@@ -39,15 +39,15 @@ impl Writer<'_> {
         self.bytes(&len.to_be_bytes());
     }
 
-    pub(super) fn text(&mut self, text: &str) {
-        self.len(text.len());
-        self.bytes(text.as_bytes());
+    pub(super) fn string(&mut self, value: &str) {
+        self.len(value.len());
+        self.bytes(value.as_bytes());
     }
 
-    pub(super) fn optional(&mut self, text: Option<&str>) {
-        self.bool(text.is_some());
-        if let Some(text) = text {
-            self.text(text);
+    pub(super) fn optional_string(&mut self, value: Option<&str>) {
+        self.bool(value.is_some());
+        if let Some(value) = value {
+            self.string(value);
         }
     }
 
@@ -60,16 +60,16 @@ impl Writer<'_> {
 }
 
 pub(super) struct Reader<'a> {
-    pub(super) left: &'a [u8],
+    pub(super) remaining: &'a [u8],
 }
 
 type Field = &'static str;
 
 impl<'a> Reader<'a> {
     pub(super) fn take(&mut self, len: usize, field: Field) -> Result<&'a [u8], DecodeRecordError> {
-        let (taken, left) =
-            self.left.split_at_checked(len).ok_or(DecodeRecordError::Short { field })?;
-        self.left = left;
+        let (taken, rest) =
+            self.remaining.split_at_checked(len).ok_or(DecodeRecordError::Truncated { field })?;
+        self.remaining = rest;
         Ok(taken)
     }
 
@@ -77,9 +77,9 @@ impl<'a> Reader<'a> {
         &mut self,
         field: Field,
     ) -> Result<[u8; N], DecodeRecordError> {
-        let (taken, left) =
-            self.left.split_first_chunk().ok_or(DecodeRecordError::Short { field })?;
-        self.left = left;
+        let (taken, rest) =
+            self.remaining.split_first_chunk().ok_or(DecodeRecordError::Truncated { field })?;
+        self.remaining = rest;
         Ok(*taken)
     }
 
@@ -112,22 +112,29 @@ impl<'a> Reader<'a> {
     }
 
     /// A length of things of at least `each` bytes, which therefore are all there.
-    pub(super) fn len(&mut self, each: usize, field: Field) -> Result<usize, DecodeRecordError> {
+    pub(super) fn len(
+        &mut self,
+        min_element_bytes: usize,
+        field: Field,
+    ) -> Result<usize, DecodeRecordError> {
         let len = self.array(field).map(u32::from_be_bytes)? as usize;
-        match len.checked_mul(each) {
-            Some(bytes) if bytes <= self.left.len() => Ok(len),
-            _ => Err(DecodeRecordError::Short { field }),
+        match len.checked_mul(min_element_bytes) {
+            Some(bytes) if bytes <= self.remaining.len() => Ok(len),
+            _ => Err(DecodeRecordError::Truncated { field }),
         }
     }
 
-    pub(super) fn text(&mut self, field: Field) -> Result<Arc<str>, DecodeRecordError> {
+    pub(super) fn string(&mut self, field: Field) -> Result<Arc<str>, DecodeRecordError> {
         let len = self.len(1, field)?;
-        let text = std::str::from_utf8(self.take(len, field)?);
-        text.map(Arc::from).map_err(|_| DecodeRecordError::Invalid { field })
+        let value = std::str::from_utf8(self.take(len, field)?);
+        value.map(Arc::from).map_err(|_| DecodeRecordError::Invalid { field })
     }
 
-    pub(super) fn optional(&mut self, field: Field) -> Result<Option<Arc<str>>, DecodeRecordError> {
-        if self.bool(field)? { self.text(field).map(Some) } else { Ok(None) }
+    pub(super) fn optional_string(
+        &mut self,
+        field: Field,
+    ) -> Result<Option<Arc<str>>, DecodeRecordError> {
+        if self.bool(field)? { self.string(field).map(Some) } else { Ok(None) }
     }
 
     pub(super) fn broker_id(&mut self, field: Field) -> Result<BrokerId, DecodeRecordError> {

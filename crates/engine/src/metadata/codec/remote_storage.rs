@@ -3,23 +3,23 @@
 use super::DecodeRecordError;
 use super::primitives::{Reader, Writer};
 use crate::ids::LeaderEpoch;
-use crate::metadata::lives::Life;
-use crate::tier::{ObjectId, Tier};
+use crate::metadata::incarnation::ClusterIncarnation;
+use crate::tier::{ManifestPointer, ObjectId};
 
 impl Writer<'_> {
-    pub(super) fn tier(&mut self, tier: &Tier) {
-        self.i64(tier.start);
-        self.i64(tier.end);
-        self.i64(tier.cleaned);
-        self.i32(tier.generation);
-        self.i32(tier.epoch.0);
-        self.bytes(&tier.manifest.0.to_be_bytes());
-        self.bytes(&tier.crc.to_be_bytes());
+    pub(super) fn manifest_pointer(&mut self, pointer: &ManifestPointer) {
+        self.i64(pointer.start);
+        self.i64(pointer.end);
+        self.i64(pointer.cleaned_offset);
+        self.i32(pointer.generation);
+        self.i32(pointer.epoch.0);
+        self.bytes(&pointer.manifest.0.to_be_bytes());
+        self.bytes(&pointer.crc.to_be_bytes());
     }
 
-    pub(super) fn life(&mut self, life: Option<Life>) {
-        self.bool(life.is_some());
-        if let Some(Life { number, id }) = life {
+    pub(super) fn incarnation(&mut self, incarnation: Option<ClusterIncarnation>) {
+        self.bool(incarnation.is_some());
+        if let Some(ClusterIncarnation { number, id }) = incarnation {
             self.bytes(&number.to_be_bytes());
             self.bytes(&id.0);
         }
@@ -27,11 +27,11 @@ impl Writer<'_> {
 }
 
 impl Reader<'_> {
-    pub(super) fn tier(&mut self) -> Result<Tier, DecodeRecordError> {
-        Ok(Tier {
+    pub(super) fn manifest_pointer(&mut self) -> Result<ManifestPointer, DecodeRecordError> {
+        Ok(ManifestPointer {
             start: self.i64("start")?,
             end: self.i64("end")?,
-            cleaned: self.i64("cleaned")?,
+            cleaned_offset: self.i64("cleaned")?,
             generation: self.i32("generation")?,
             epoch: LeaderEpoch(self.i32("epoch")?),
             manifest: self.array("manifest").map(|id| ObjectId(u128::from_be_bytes(id)))?,
@@ -39,11 +39,11 @@ impl Reader<'_> {
         })
     }
 
-    pub(super) fn life(&mut self) -> Result<Option<Life>, DecodeRecordError> {
+    pub(super) fn incarnation(&mut self) -> Result<Option<ClusterIncarnation>, DecodeRecordError> {
         if !self.bool("life")? {
             return Ok(None);
         }
         let number = self.array("life").map(u64::from_be_bytes)?;
-        Ok(Some(Life { number, id: self.uuid("life")? }))
+        Ok(Some(ClusterIncarnation { number, id: self.uuid("life")? }))
     }
 }

@@ -12,7 +12,7 @@ impl Writer<'_> {
     pub(super) fn security(&mut self, record: &SecurityRecord) {
         match record {
             SecurityRecord::Acl(acl, is_present) => {
-                self.head(ACL);
+                self.header(ACL);
                 self.bytes(&[
                     acl.resource_type as u8,
                     acl.pattern_type as u8,
@@ -20,13 +20,13 @@ impl Writer<'_> {
                     acl.permission as u8,
                 ]);
                 for text in [&acl.resource_name, &acl.principal, &acl.host] {
-                    self.text(text);
+                    self.string(text);
                 }
                 self.bool(*is_present);
             }
             SecurityRecord::Credential((user, mechanism), credential) => {
-                self.head(CREDENTIAL);
-                self.text(user);
+                self.header(CREDENTIAL);
+                self.string(user);
                 self.u8(mechanism.cast_unsigned());
                 self.bool(credential.is_some());
                 if let Some(credential) = credential {
@@ -39,14 +39,14 @@ impl Writer<'_> {
                 }
             }
             SecurityRecord::Quota(entity, kind, rate) => {
-                self.head(QUOTA);
+                self.header(QUOTA);
                 for name in &entity.0 {
                     match name {
                         EntityName::Absent => self.u8(0),
                         EntityName::Default => self.u8(1),
                         EntityName::Named(name) => {
                             self.u8(2);
-                            self.text(name);
+                            self.string(name);
                         }
                     }
                 }
@@ -65,14 +65,14 @@ impl Reader<'_> {
         let codes = self.array("ACL")?.map(u8::cast_signed);
         let acl = Acl::from_parts(
             codes,
-            [&self.text("resource")?, &self.text("principal")?, &self.text("host")?],
+            [&self.string("resource")?, &self.string("principal")?, &self.string("host")?],
         );
         let acl = acl.ok_or(DecodeRecordError::Invalid { field: "ACL" })?;
         Ok(SecurityRecord::Acl(Arc::new(acl), self.bool("is present")?))
     }
 
     pub(super) fn credential(&mut self) -> Result<SecurityRecord, DecodeRecordError> {
-        let key = (self.text("user")?, self.u8("mechanism")?.cast_signed());
+        let key = (self.string("user")?, self.u8("mechanism")?.cast_signed());
         if !self.bool("is present")? {
             return Ok(SecurityRecord::Credential(key, None));
         }
@@ -93,7 +93,7 @@ impl Reader<'_> {
         let mut name = || match self.u8("entity")? {
             0 => Ok(EntityName::Absent),
             1 => Ok(EntityName::Default),
-            2 => self.text("entity").map(EntityName::Named),
+            2 => self.string("entity").map(EntityName::Named),
             _ => Err(invalid("entity")),
         };
         let entity = Entity([name()?, name()?, name()?]);

@@ -10,7 +10,7 @@ use config::Properties;
 
 use super::{AlterConfigsReply, ConfigOperation, IncrementalAlterConfigs};
 use crate::metadata::controller::{Controller, Decision};
-use crate::metadata::features::LEVEL_OF_ADDED_RESOURCES;
+use crate::metadata::features::LEVEL_ADDED_RESOURCES;
 use crate::metadata::image::Image;
 use crate::metadata::record::{Record, Resource};
 
@@ -49,7 +49,7 @@ impl Controller<'_> {
         decision: Decision<AlterConfigsReply>,
         author: Option<&Author>,
     ) -> Decision<AlterConfigsReply> {
-        self.attribute(decision, author, Vec::new())
+        self.record_authors(decision, author, Vec::new())
     }
 
     /// As [`Self::incremental_alter_configs`] and [`Self::with_author`]. A client without ACLs also takes over the
@@ -60,25 +60,25 @@ impl Controller<'_> {
         validate_only: bool,
         author: Option<&Author>,
     ) -> Decision<AlterConfigsReply> {
-        let mut confirmed = Vec::new();
+        let mut reconfirmed = Vec::new();
         for request in requests.iter().filter(|_| author.is_none()) {
             let set = request.changes.iter().filter(|it| it.operation == ConfigOperation::Set);
-            confirmed.extend(set.map(|it| (request.resource.clone(), it.key.clone())));
+            reconfirmed.extend(set.map(|it| (request.resource.clone(), it.key.clone())));
         }
         let decision = self.incremental_alter_configs(requests, validate_only);
         let failed: BTreeSet<_> =
             decision.reply.iter().filter(|it| it.1.is_err()).map(|it| &it.0).collect();
-        confirmed.retain(|(resource, _)| !failed.contains(resource));
-        self.attribute(decision, author, confirmed).unless(validate_only)
+        reconfirmed.retain(|(resource, _)| !failed.contains(resource));
+        self.record_authors(decision, author, reconfirmed).unless_validate_only(validate_only)
     }
 
-    fn attribute(
+    fn record_authors(
         &self,
         mut decision: Decision<AlterConfigsReply>,
         author: Option<&Author>,
-        confirmed: Vec<(Resource, String)>,
+        reconfirmed: Vec<(Resource, String)>,
     ) -> Decision<AlterConfigsReply> {
-        if self.needs_level(LEVEL_OF_ADDED_RESOURCES).is_err() {
+        if self.require_level(LEVEL_ADDED_RESOURCES).is_err() {
             return decision;
         }
         let changed = decision.records.iter().filter_map(|record| match record {
@@ -87,9 +87,9 @@ impl Controller<'_> {
             }
             _ => None,
         });
-        let confirmed = confirmed.into_iter().map(|(resource, key)| (resource, key, None));
+        let reconfirmed = reconfirmed.into_iter().map(|(resource, key)| (resource, key, None));
         let mut groups: BTreeMap<Resource, Properties> = BTreeMap::new();
-        for (resource, key, author) in changed.chain(confirmed) {
+        for (resource, key, author) in changed.chain(reconfirmed) {
             let (Resource::Group(group), DEAD_LETTER_TOPIC | DEAD_LETTER_COPY) = (resource, &*key)
             else {
                 continue;
@@ -108,7 +108,7 @@ impl Controller<'_> {
             }
         }
         for (resource, authors) in &groups {
-            decision.records.extend(self.difference(resource, authors));
+            decision.records.extend(self.diff_records(resource, authors));
         }
         decision
     }

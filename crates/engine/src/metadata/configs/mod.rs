@@ -135,8 +135,9 @@ impl Controller<'_> {
         requests: Vec<AlterConfigs>,
         validate_only: bool,
     ) -> Decision<AlterConfigsReply> {
-        let requests = requests.into_iter().map(|one| (one.resource, one.configs)).collect();
-        self.change_configs(requests, replaced).unless(validate_only)
+        let requests =
+            requests.into_iter().map(|request| (request.resource, request.configs)).collect();
+        self.change_configs(requests, replaced_overrides).unless_validate_only(validate_only)
     }
 
     /// Changes single overrides of each resource; each resource changes wholly or not at all.
@@ -145,29 +146,30 @@ impl Controller<'_> {
         requests: Vec<IncrementalAlterConfigs>,
         validate_only: bool,
     ) -> Decision<AlterConfigsReply> {
-        let requests = requests.into_iter().map(|one| (one.resource, one.changes)).collect();
-        let patch = |resource: &Resource, changes| self.patched(resource, changes);
-        self.change_configs(requests, patch).unless(validate_only)
+        let requests =
+            requests.into_iter().map(|request| (request.resource, request.changes)).collect();
+        let patch = |resource: &Resource, changes| self.patched_overrides(resource, changes);
+        self.change_configs(requests, patch).unless_validate_only(validate_only)
     }
 
     /// Decides about every resource; `next` makes its new overrides from its part of the request.
     fn change_configs<T>(
         &self,
         requests: Vec<(Resource, T)>,
-        next: impl Fn(&Resource, T) -> Result<Overrides, AlterConfigsError>,
+        new_overrides: impl Fn(&Resource, T) -> Result<Overrides, AlterConfigsError>,
     ) -> Decision<AlterConfigsReply> {
-        let mut times: BTreeMap<Resource, usize> = BTreeMap::new();
+        let mut occurrences: BTreeMap<Resource, usize> = BTreeMap::new();
         for (resource, _) in &requests {
-            *times.entry(resource.clone()).or_default() += 1;
+            *occurrences.entry(resource.clone()).or_default() += 1;
         }
-        let mut decision = Decision::nothing(Vec::with_capacity(times.len()));
+        let mut decision = Decision::reply_only(Vec::with_capacity(occurrences.len()));
         let mut subscriptions = self.image.subscriptions().count();
         for (resource, request) in requests {
-            let result = match times.remove(&resource) {
+            let result = match occurrences.remove(&resource) {
                 // The second time that it is named.
                 None => continue,
                 Some(1) => self.check_exists(&resource).and_then(|()| {
-                    let overrides = next(&resource, request)?;
+                    let overrides = new_overrides(&resource, request)?;
                     self.check_overrides(&resource, &overrides)?;
                     if matches!(resource, Resource::ClientMetrics(_))
                         && !overrides.is_empty()
@@ -178,7 +180,7 @@ impl Controller<'_> {
                         }
                         subscriptions += 1;
                     }
-                    decision.records.extend(self.difference(&resource, &overrides));
+                    decision.records.extend(self.diff_records(&resource, &overrides));
                     Ok(())
                 }),
                 Some(_) => Err(AlterConfigsError::DuplicateResource),
@@ -196,7 +198,7 @@ impl Controller<'_> {
             Resource::Broker(id) if self.image.broker(*id).is_none() => {
                 Err(AlterConfigsError::UnknownBroker { id: *id })
             }
-            _ => Ok(self.needs_level(resource.level())?),
+            _ => Ok(self.require_level(resource.level())?),
         }
     }
 
@@ -218,15 +220,15 @@ impl Controller<'_> {
             }
             Resource::Broker(_) => {
                 config::validate_broker_config(overrides, Scope::OneBroker)?;
-                let all = self.image.config(&Resource::AllBrokers);
-                self.settings.with_dynamic((*all).clone(), overrides.clone())?;
+                let cluster_defaults = self.image.config(&Resource::AllBrokers);
+                self.settings.with_dynamic((*cluster_defaults).clone(), overrides.clone())?;
             }
         }
         Ok(())
     }
 
     /// The overrides of a resource with these changes.
-    fn patched(
+    fn patched_overrides(
         &self,
         resource: &Resource,
         changes: Vec<ConfigChange>,
@@ -245,15 +247,15 @@ impl Controller<'_> {
                 (_, None) => return Err(AlterConfigsError::NullValue { key }),
                 (ConfigOperation::Set, Some(value)) => value,
                 (ConfigOperation::Append, Some(value)) => {
-                    let mut elements = self.elements(resource, &overrides, &key)?;
+                    let mut elements = self.list_elements(resource, &overrides, &key)?;
                     let new = list(&value).filter(|new| !elements.iter().any(|old| old == new));
                     let new: Vec<String> = new.map(str::to_owned).collect();
                     elements.extend(new);
                     elements.join(",")
                 }
                 (ConfigOperation::Subtract, Some(value)) => {
-                    let mut elements = self.elements(resource, &overrides, &key)?;
-                    elements.retain(|old| list(&value).all(|gone| gone != old));
+                    let mut elements = self.list_elements(resource, &overrides, &key)?;
+                    elements.retain(|old| list(&value).all(|removed| removed != old));
                     elements.join(",")
                 }
             };
@@ -263,7 +265,7 @@ impl Controller<'_> {
     }
 
     /// The elements that a list setting has now, its own or inherited.
-    fn elements(
+    fn list_elements(
         &self,
         resource: &Resource,
         overrides: &Overrides,
@@ -286,22 +288,23 @@ impl Controller<'_> {
     }
 
     /// The records that make a resource's overrides these.
-    fn difference(&self, resource: &Resource, overrides: &Overrides) -> Vec<Record> {
-        let now = self.image.config(resource);
+    fn diff_records(&self, resource: &Resource, overrides: &Overrides) -> Vec<Record> {
+        let current = self.image.config(resource);
         let record = |key: &str, value: Option<&str>| Record::Config {
             resource: resource.clone(),
             key: key.into(),
             value: value.map(Arc::from),
         };
-        let gone = now.keys().filter(|key| !overrides.contains_key(*key));
-        let set = overrides.iter().filter(|(key, value)| now.get(*key) != Some(value));
-        gone.map(|key| record(key, None))
+        let removed = current.keys().filter(|key| !overrides.contains_key(*key));
+        let set = overrides.iter().filter(|(key, value)| current.get(*key) != Some(value));
+        removed
+            .map(|key| record(key, None))
             .chain(set.map(|(key, value)| record(key, Some(value))))
             .collect()
     }
 }
 
-fn replaced(
+fn replaced_overrides(
     _: &Resource,
     configs: Vec<(String, Option<String>)>,
 ) -> Result<Overrides, AlterConfigsError> {
@@ -330,7 +333,7 @@ mod tests {
     }
 
     fn cluster() -> Cluster {
-        let mut cluster = Cluster::of(1);
+        let mut cluster = Cluster::with_brokers(1);
         cluster.create("t", 1, 1);
         cluster
     }
@@ -372,7 +375,7 @@ mod tests {
     }
 
     #[test]
-    fn altering_replaces_and_patching_patches() {
+    fn alter_replaces_all_overrides_and_incremental_alter_patches_them() {
         let mut cluster = cluster();
         let reply = replace(&mut cluster, topic(), &[("retention.ms", "1"), ("segment.ms", "2")]);
         report(&cluster, &reply, &expect![[r#""t" ok {"retention.ms": "1", "segment.ms": "2"}"#]]);
@@ -396,9 +399,9 @@ mod tests {
     fn lists_are_appended_to_and_subtracted_from() {
         let mut cluster = cluster();
         let key = "cleanup.policy";
-        let all = &expect![[r#""t" ok {"cleanup.policy": "delete,compact"}"#]];
-        patch(&mut cluster, topic(), &[(key, Op::Append, Some("compact"))], all);
-        patch(&mut cluster, topic(), &[(key, Op::Append, Some("compact"))], all);
+        let both_policies = &expect![[r#""t" ok {"cleanup.policy": "delete,compact"}"#]];
+        patch(&mut cluster, topic(), &[(key, Op::Append, Some("compact"))], both_policies);
+        patch(&mut cluster, topic(), &[(key, Op::Append, Some("compact"))], both_policies);
         patch(
             &mut cluster,
             topic(),
@@ -414,7 +417,7 @@ mod tests {
     }
 
     #[test]
-    fn a_resource_changes_wholly_or_not_at_all() {
+    fn changes_to_a_resource_are_atomic() {
         let mut cluster = cluster();
         let bad: &[(Changes<'_>, Expect)] = &[
             (
@@ -479,23 +482,23 @@ mod tests {
     #[test]
     fn brokers_and_groups_have_settings_too() {
         let mut cluster = cluster();
-        let one = || Resource::Broker(BrokerId(1));
-        let all = || Resource::AllBrokers;
+        let broker_1 = || Resource::Broker(BrokerId(1));
+        let all_brokers = || Resource::AllBrokers;
         patch(
             &mut cluster,
-            all(),
+            all_brokers(),
             &[("log.retention.ms", Op::Set, Some("9"))],
             &expect![[r#""" ok {"log.retention.ms": "9"}"#]],
         );
         patch(
             &mut cluster,
-            one(),
+            broker_1(),
             &[("klamm.storage.limit.bytes", Op::Set, Some("9"))],
             &expect![[r#""1" ok {"klamm.storage.limit.bytes": "9"}"#]],
         );
         patch(
             &mut cluster,
-            all(),
+            all_brokers(),
             &[("klamm.storage.limit.bytes", Op::Set, Some("9"))],
             &expect![[
                 r#""" Cannot update these configs dynamically: klamm.storage.limit.bytes; hint: it is a per-broker setting, or is only read at startup {"log.retention.ms": "9"}"#
@@ -503,7 +506,7 @@ mod tests {
         );
         patch(
             &mut cluster,
-            one(),
+            broker_1(),
             &[("num.partitions", Op::Set, Some("9"))],
             &expect![[
                 r#""1" Cannot update these configs dynamically: num.partitions; hint: it is only read at startup; set it in the --config file {"klamm.storage.limit.bytes": "9"}"#
@@ -511,7 +514,7 @@ mod tests {
         );
         patch(
             &mut cluster,
-            all(),
+            all_brokers(),
             &[("log.cleanup.policy", Op::Append, Some("compact"))],
             &expect![[
                 r#""" ok {"log.cleanup.policy": "delete,compact", "log.retention.ms": "9"}"#
@@ -551,7 +554,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_changes_when_a_request_only_validates() {
+    fn validate_only_changes_nothing() {
         let mut cluster = cluster();
         let request = AlterConfigs {
             resource: topic(),

@@ -31,7 +31,7 @@ impl Image {
     }
 
     /// The resources that have overrides.
-    pub fn configured(&self) -> impl Iterator<Item = &Resource> {
+    pub fn configured_resources(&self) -> impl Iterator<Item = &Resource> {
         self.configs.keys()
     }
 

@@ -54,7 +54,7 @@ impl Image {
     }
 
     /// Whether the balancer is to run until nothing is left to do.
-    pub fn is_balance_asked(&self) -> bool {
-        self.is_balance_asked
+    pub fn is_balance_requested(&self) -> bool {
+        self.is_balance_requested
     }
 }

@@ -23,12 +23,14 @@ pub(super) struct Footprint {
 }
 
 impl Footprint {
-    fn of(bytes: usize) -> Self {
+    fn from_bytes(bytes: usize) -> Self {
         Self { bytes: bytes as i64, replicas: 0 }
     }
 
     fn entry(texts: &[&str]) -> Self {
-        Self::of(ENTRY_BYTES + COPIES_OF_TEXT * texts.iter().map(|it| it.len()).sum::<usize>())
+        Self::from_bytes(
+            ENTRY_BYTES + COPIES_OF_TEXT * texts.iter().map(|it| it.len()).sum::<usize>(),
+        )
     }
 
     fn partition(partition: &Partition) -> Self {
@@ -62,11 +64,11 @@ impl Image {
         let (mut growth, mut limit_with_reserve) = (Footprint::default(), true);
         for record in records {
             let change = match record {
-                Record::Life { .. } => return true,
+                Record::ClusterIncarnation { .. } => return true,
                 Record::Topic { name, .. } if is_internal(name) => return true,
                 Record::Partition { topic_id, index, partition } => {
-                    let known = self.topic_by_id(*topic_id).and_then(|it| it.partition(*index));
-                    Footprint::partition(partition).toggled(false, known.is_none())
+                    let existing = self.topic_by_id(*topic_id).and_then(|it| it.partition(*index));
+                    Footprint::partition(partition).toggled(false, existing.is_none())
                 }
                 Record::Config { resource: Resource::Topic(name), key, value: Some(value) }
                     if self.topic(name).is_none() =>
@@ -99,7 +101,7 @@ impl Image {
         let change = match record {
             Record::Topic { id, name } => {
                 let is_new = self.topic_by_id(*id).is_none() && self.topic(name).is_none();
-                is_new.then_some(Footprint::of(TOPIC_BYTES))
+                is_new.then_some(Footprint::from_bytes(TOPIC_BYTES))
             }
             Record::RemoveTopic { id } => {
                 self.topic_by_id(*id).map(|it| self.topic_footprint(it).times(-1))
@@ -137,7 +139,7 @@ impl Image {
         let settings =
             config.iter().map(|(key, value)| Footprint::entry(&[&topic.name, key, value]));
         let partitions = topic.partitions.iter().map(Footprint::partition);
-        settings.chain(partitions).fold(Footprint::of(TOPIC_BYTES), Footprint::plus)
+        settings.chain(partitions).fold(Footprint::from_bytes(TOPIC_BYTES), Footprint::plus)
     }
 
     fn security_change(&self, record: &SecurityRecord) -> Footprint {
@@ -146,12 +148,12 @@ impl Image {
             // An ACL has entries in three nested maps.
             SecurityRecord::Acl(acl, is_present) => {
                 Footprint::entry(&[&acl.resource_name, &acl.principal, &acl.host])
-                    .plus(Footprint::of(ENTRY_BYTES))
+                    .plus(Footprint::from_bytes(ENTRY_BYTES))
                     .toggled(security.acls.contains(acl), *is_present)
             }
             SecurityRecord::Credential(key, credential) => {
                 let size = |it: Option<&std::sync::Arc<crate::security::Credential>>| {
-                    let salt = it.map(|it| Footprint::of(COPIES_OF_TEXT * it.salt.len()));
+                    let salt = it.map(|it| Footprint::from_bytes(COPIES_OF_TEXT * it.salt.len()));
                     salt.map(|it| it.plus(Footprint::entry(&[&key.0]))).unwrap_or_default()
                 };
                 size(credential.as_ref()).plus(size(security.credentials.get(key)).times(-1))

@@ -23,7 +23,7 @@ use std::sync::Arc;
 use config::Properties;
 use imbl::{OrdMap, OrdSet};
 
-use super::lives::Life;
+use super::incarnation::ClusterIncarnation;
 use super::record::{Record, Resource};
 use crate::ids::{BrokerId, TopicId};
 use crate::security::SecurityImage;
@@ -36,16 +36,16 @@ pub struct Image {
     brokers: Arc<BTreeMap<BrokerId, Arc<Broker>>>,
     drains: Arc<BTreeMap<BrokerId, Drain>>,
     lease: Option<Arc<Lease>>,
-    is_balance_asked: bool,
+    is_balance_requested: bool,
     topics: OrdMap<Arc<str>, Arc<Topic>>,
     names: OrdMap<TopicId, Arc<str>>,
     /// Each topic name after its collision key.
     similar_names: OrdSet<(Arc<str>, Arc<str>)>,
-    remnants: Arc<BTreeSet<TopicId>>,
+    pending_remote_deletions: Arc<BTreeSet<TopicId>>,
     configs: OrdMap<Resource, Arc<Properties>>,
     partitions: usize,
     next_producer_id: i64,
-    life: Option<Life>,
+    incarnation: Option<ClusterIncarnation>,
     last_broker_epoch: i64,
     security: SecurityImage,
     footprint: memory::Footprint,
@@ -95,7 +95,7 @@ impl Image {
             }
             Record::Drain { id, drain } => self.set_drain(*id, *drain),
             Record::Lease { lease } => self.lease = lease.clone().map(Arc::new),
-            Record::Balance { is_asked } => self.is_balance_asked = *is_asked,
+            Record::Balance { is_requested } => self.is_balance_requested = *is_requested,
             Record::BrokerEpochs { last } => {
                 self.last_broker_epoch = self.last_broker_epoch.max(*last);
             }
@@ -115,20 +115,20 @@ impl Image {
             Record::ProducerIds { next } => {
                 self.next_producer_id = self.next_producer_id.max(*next);
             }
-            Record::Tier { topic_id, index, tier } => {
+            Record::ManifestPointer { topic_id, index, pointer } => {
                 if let Some(topic) = self.topic_mut(*topic_id)
                     && topic.partition(*index).is_some()
                 {
-                    topic.tiers.insert(*index, *tier);
+                    topic.manifest_pointers.insert(*index, *pointer);
                 }
             }
-            Record::Life { life } => self.life = *life,
+            Record::ClusterIncarnation { incarnation } => self.incarnation = *incarnation,
             Record::Security(record) => self.security.apply(record),
-            Record::Remnant { topic_id, is_left: true } => {
-                Arc::make_mut(&mut self.remnants).insert(*topic_id);
+            Record::PendingRemoteDeletion { topic_id, is_pending: true } => {
+                Arc::make_mut(&mut self.pending_remote_deletions).insert(*topic_id);
             }
-            Record::Remnant { topic_id, is_left: false } => {
-                Arc::make_mut(&mut self.remnants).remove(topic_id);
+            Record::PendingRemoteDeletion { topic_id, is_pending: false } => {
+                Arc::make_mut(&mut self.pending_remote_deletions).remove(topic_id);
             }
         }
     }
@@ -150,8 +150,8 @@ impl Image {
         records.extend(drains.map(|(id, drain)| Record::Drain { id: *id, drain: Some(*drain) }));
         let lease = self.lease.iter().map(|lease| Lease::clone(lease));
         records.extend(lease.map(|lease| Record::Lease { lease: Some(lease) }));
-        if self.is_balance_asked {
-            records.push(Record::Balance { is_asked: true });
+        if self.is_balance_requested {
+            records.push(Record::Balance { is_requested: true });
         }
         if self.last_broker_epoch > 0 {
             records.push(Record::BrokerEpochs { last: self.last_broker_epoch });
@@ -159,8 +159,8 @@ impl Image {
         if self.next_producer_id > 0 {
             records.push(Record::ProducerIds { next: self.next_producer_id });
         }
-        if self.life.is_some() {
-            records.push(Record::Life { life: self.life });
+        if self.incarnation.is_some() {
+            records.push(Record::ClusterIncarnation { incarnation: self.incarnation });
         }
         for topic in self.topics() {
             records.push(Record::Topic { id: topic.id, name: topic.name.clone() });
@@ -171,16 +171,19 @@ impl Image {
                 let owner = topic.owner.clone();
                 records.push(Record::ClaimTopic { topic_id: topic.id, owner });
             }
-            let tiers = topic.tiers.iter();
-            records.extend(tiers.map(|(index, tier)| Record::Tier {
+            let pointers = topic.manifest_pointers.iter();
+            records.extend(pointers.map(|(index, pointer)| Record::ManifestPointer {
                 topic_id: topic.id,
                 index: *index,
-                tier: *tier,
+                pointer: *pointer,
             }));
         }
         records.extend(self.security.records().map(Record::Security));
-        let remnants = self.remnants();
-        records.extend(remnants.map(|topic_id| Record::Remnant { topic_id, is_left: true }));
+        let pending_remote_deletions = self.pending_remote_deletions();
+        records.extend(
+            pending_remote_deletions
+                .map(|topic_id| Record::PendingRemoteDeletion { topic_id, is_pending: true }),
+        );
         for (resource, overrides) in &self.configs {
             records.extend(overrides.iter().map(|(key, value)| Record::Config {
                 resource: resource.clone(),
@@ -227,11 +230,11 @@ mod tests {
     use super::*;
     use crate::ids::LeaderEpoch;
     use crate::metadata::invariants_test::Cluster;
-    use crate::tier::{ObjectId, Tier};
+    use crate::tier::{ManifestPointer, ObjectId};
 
     #[test]
-    fn a_change_concerns_no_partition_that_is_as_it_was() {
-        let mut cluster = Cluster::of(2);
+    fn changed_partitions_omits_unchanged_partitions() {
+        let mut cluster = Cluster::with_brokers(2);
         cluster.create("t", 100, 2);
         cluster.create("other", 3, 2);
         let (before, image) = (cluster.image.clone(), &mut cluster.image);
@@ -243,16 +246,16 @@ mod tests {
         let (topic_id, index) = (topic.id, 7);
         let partition = Partition { partition_epoch: 9, ..topic.partitions[7].clone() };
         image.apply(&Record::Partition { topic_id, index, partition });
-        let tier = Tier {
+        let pointer = ManifestPointer {
             start: 0,
             end: 1,
-            cleaned: 0,
+            cleaned_offset: 0,
             generation: 1,
             epoch: LeaderEpoch(0),
             manifest: ObjectId(1),
             crc: 0,
         };
-        image.apply(&Record::Tier { topic_id, index: 42, tier });
+        image.apply(&Record::ManifestPointer { topic_id, index: 42, pointer });
         let topic = image.topic("t").unwrap();
         assert_eq!(image.changed_partitions(topic, &before), [7, 42]);
         for (name, expected) in [("other", 2), ("t", 100)] {

@@ -3,7 +3,7 @@
 use crate::ids::{BrokerId, LeaderEpoch, Offset};
 
 /// The most truncations that a partition remembers. Older ones are merged.
-const TRUNCATIONS_MAX: usize = 8;
+const MAX_TRUNCATIONS: usize = 8;
 
 /// An unclean election or a restore: the log may have lost its end, and new records reuse those offsets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -62,7 +62,7 @@ impl Partition {
     pub(in crate::metadata) fn record_truncation(&mut self, end_offset: Offset) {
         self.truncations.retain(|it| it.end_offset < end_offset);
         self.truncations.push(LogTruncation { leader_epoch: self.leader_epoch, end_offset });
-        if self.truncations.len() > TRUNCATIONS_MAX {
+        if self.truncations.len() > MAX_TRUNCATIONS {
             // The later epoch with the lower offset can repeat records, but skips none.
             let oldest = self.truncations.remove(0);
             self.truncations[0].end_offset = oldest.end_offset;
@@ -81,42 +81,47 @@ impl Partition {
 
     /// Whether a broker is to hold it and has not caught up. Where nobody leads nobody counts, for nobody can catch up; nor
     /// do replicas that are being moved: whoever has them now is still there.
-    pub fn is_behind(&self, id: BrokerId) -> bool {
-        let moves = self.adding.contains(&id) || self.removing.contains(&id);
-        let lacks = self.replicas.contains(&id) && !self.isr.contains(&id);
-        lacks && self.leader.is_some() && !moves
+    pub fn is_lagging(&self, id: BrokerId) -> bool {
+        let is_moving = self.adding.contains(&id) || self.removing.contains(&id);
+        let is_out_of_sync = self.replicas.contains(&id) && !self.isr.contains(&id);
+        is_out_of_sync && self.leader.is_some() && !is_moving
     }
 
     /// How many in-sync replicas may commit, where `min.insync.replicas` is `min`. No more can be in sync than there are;
     /// those that are yet to come do not count, or a move would stop whoever writes until it has copied all.
-    pub fn enough(&self, min: usize) -> usize {
-        min.min(self.replicas.iter().filter(|id| !self.adding.contains(id)).count())
+    pub fn effective_min_isr(&self, min_insync_replicas: usize) -> usize {
+        min_insync_replicas.min(self.replicas.iter().filter(|id| !self.adding.contains(id)).count())
     }
 
     /// How many replicas it has at least: before the move under way, or after it.
-    pub fn fewest_replicas(&self) -> usize {
-        let without =
-            |some: &[BrokerId]| self.replicas.iter().filter(|id| !some.contains(id)).count();
-        without(&self.adding).min(without(&self.removing))
+    pub fn min_replica_count(&self) -> usize {
+        let count_without = |excluded: &[BrokerId]| {
+            self.replicas.iter().filter(|id| !excluded.contains(id)).count()
+        };
+        count_without(&self.adding).min(count_without(&self.removing))
     }
 
     /// Whether replicas are being moved, and those that go may: all that come are in sync, and so many of those that
     /// stay are in sync and `active` that they can commit; or nobody else has what is committed. Else a committed
     /// record could be left on fewer disks than it was promised.
-    pub fn may_let_go(
+    pub fn can_complete_reassignment(
         &self,
         min_insync_replicas: usize,
-        active: impl Fn(BrokerId) -> bool,
+        is_active: impl Fn(BrokerId) -> bool,
     ) -> bool {
         if !self.is_reassigning() {
             return false;
         }
-        let stays = |id: &&BrokerId| !self.removing.contains(id);
-        let all_came = self.adding.iter().filter(stays).all(|id| self.isr.contains(id));
-        let in_sync = || self.isr.iter().filter(stays);
-        let commit = in_sync().filter(|id| active(**id)).count();
-        let enough = min_insync_replicas.min(self.replicas.iter().filter(stays).count());
-        let holders_stay = self.isr.iter().chain(&self.elr).all(|id| stays(&id));
-        all_came && in_sync().next().is_some() && (holders_stay || commit >= enough)
+        let is_retained = |id: &&BrokerId| !self.removing.contains(id);
+        let all_added_in_sync =
+            self.adding.iter().filter(is_retained).all(|id| self.isr.contains(id));
+        let retained_isr = || self.isr.iter().filter(is_retained);
+        let active_isr_count = retained_isr().filter(|id| is_active(**id)).count();
+        let required = min_insync_replicas.min(self.replicas.iter().filter(is_retained).count());
+        let keeps_all_complete_replicas =
+            self.isr.iter().chain(&self.elr).all(|id| is_retained(&id));
+        all_added_in_sync
+            && retained_isr().next().is_some()
+            && (keeps_all_complete_replicas || active_isr_count >= required)
     }
 }

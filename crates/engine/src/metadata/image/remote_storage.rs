@@ -2,21 +2,21 @@
 
 use super::Image;
 use crate::ids::TopicId;
-use crate::metadata::lives::Life;
+use crate::metadata::incarnation::ClusterIncarnation;
 
 impl Image {
     /// The cluster's present life; none before it uses a bucket, nor in a [copy](Self::is_copy).
-    pub fn life(&self) -> Option<Life> {
-        self.life.filter(|life| *life != Life::OF_A_COPY)
+    pub fn incarnation(&self) -> Option<ClusterIncarnation> {
+        self.incarnation.filter(|incarnation| *incarnation != ClusterIncarnation::READ_ONLY_COPY)
     }
 
     /// Whether this cluster is a read-only copy of what another one has in the bucket.
-    pub fn is_copy(&self) -> bool {
-        self.life == Some(Life::OF_A_COPY)
+    pub fn is_read_only_copy(&self) -> bool {
+        self.incarnation == Some(ClusterIncarnation::READ_ONLY_COPY)
     }
 
     /// The topics that are gone and still have objects in the bucket.
-    pub fn remnants(&self) -> impl Iterator<Item = TopicId> {
-        self.remnants.iter().copied()
+    pub fn pending_remote_deletions(&self) -> impl Iterator<Item = TopicId> {
+        self.pending_remote_deletions.iter().copied()
     }
 }

@@ -9,9 +9,9 @@ use imbl::ordmap::DiffItem;
 use super::{Image, Partition};
 use crate::ids::TopicId;
 use crate::metadata::internal::is_internal;
-use crate::metadata::names::flattened;
+use crate::metadata::names::metric_name;
 use crate::metadata::record::Resource;
-use crate::tier::Tier;
+use crate::tier::ManifestPointer;
 
 /// A topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,7 +25,7 @@ pub struct Topic {
     /// `namespace/name/uid` of the `Topic` resource that declares it.
     pub owner: Option<Arc<str>>,
     /// What is in the bucket, by partition; none where nothing ever was.
-    pub tiers: BTreeMap<i32, Tier>,
+    pub manifest_pointers: BTreeMap<i32, ManifestPointer>,
 }
 
 impl Topic {
@@ -48,7 +48,7 @@ impl Topic {
             // Kafka's own way to ask for the disk before the acknowledgement.
             None if config.flush_messages == 1 || config.flush_ms == 0 => Durability::Fsync,
             // Before a move, or after it: while it goes on, the others may have nothing yet, or no longer.
-            None if is_internal(&self.name) || partition.fewest_replicas() == 1 => {
+            None if is_internal(&self.name) || partition.min_replica_count() == 1 => {
                 Durability::Fsync
             }
             None => Durability::Replicated,
@@ -70,8 +70,8 @@ impl Image {
         if self.names.contains_key(&id) || self.topics.contains_key(name) {
             return;
         }
-        let (name, partitions, tiers) = (name.clone(), Vec::new(), BTreeMap::new());
-        let topic = Topic { id, name: name.clone(), partitions, owner: None, tiers };
+        let (name, partitions, manifest_pointers) = (name.clone(), Vec::new(), BTreeMap::new());
+        let topic = Topic { id, name: name.clone(), partitions, owner: None, manifest_pointers };
         self.names.insert(id, name.clone());
         self.similar_names.insert(collision_entry(&name));
         self.topics.insert(name, Arc::new(topic));
@@ -86,8 +86,8 @@ impl Image {
         let (Some(topic), Ok(index)) = (self.topic_mut(topic_id), usize::try_from(index)) else {
             return;
         };
-        if let Some(known) = topic.partitions.get_mut(index) {
-            *known = partition.clone();
+        if let Some(existing) = topic.partitions.get_mut(index) {
+            *existing = partition.clone();
         } else if index == topic.partitions.len() {
             topic.partitions.push(partition.clone());
             self.partitions += 1;
@@ -113,8 +113,8 @@ impl Image {
     /// The names that differ from this one only in case, periods and underscores.
     pub(crate) fn similar_names(&self, name: &str) -> impl Iterator<Item = &str> {
         let (key, _) = collision_entry(&name.into());
-        let from = self.similar_names.range((Arc::clone(&key), Arc::from(""))..);
-        from.take_while(move |(other, _)| *other == key).map(|(_, name)| &**name)
+        let entries = self.similar_names.range((Arc::clone(&key), Arc::from(""))..);
+        entries.take_while(move |(other, _)| *other == key).map(|(_, name)| &**name)
     }
 
     /// A topic by id.
@@ -136,8 +136,8 @@ impl Image {
     pub fn reassignments(&self) -> impl Iterator<Item = (&Arc<Topic>, i32, &Partition)> {
         self.topics().flat_map(|topic| {
             let indexed = (0..).zip(&topic.partitions);
-            let moving = indexed.filter(|(_, partition)| partition.is_reassigning());
-            moving.map(move |(index, partition)| (topic, index, partition))
+            let reassigning = indexed.filter(|(_, partition)| partition.is_reassigning());
+            reassigning.map(move |(index, partition)| (topic, index, partition))
         })
     }
 
@@ -155,7 +155,7 @@ impl Image {
     /// topic that was deleted and created again is removed first.
     pub fn changed_topics(&self, older: &Self) -> Vec<TopicChange> {
         let mut changes = Vec::new();
-        let mut set = BTreeMap::new();
+        let mut changed = BTreeMap::new();
         // A diff skips the nodes that both maps share.
         for item in older.topics.diff(&self.topics) {
             let (old, new) = match item {
@@ -165,17 +165,17 @@ impl Image {
             };
             let removed = old.filter(|old| new.is_none_or(|new| new.id != old.id));
             changes.extend(removed.cloned().map(TopicChange::Removed));
-            set.extend(new.map(|new| (&new.name, new)));
+            changed.extend(new.map(|new| (&new.name, new)));
         }
         for item in older.configs.diff(&self.configs) {
             let (DiffItem::Add(resource, _)
             | DiffItem::Update { new: (resource, _), .. }
             | DiffItem::Remove(resource, _)) = item;
             if let Resource::Topic(name) = resource {
-                set.extend(self.topic(name).map(|topic| (&topic.name, topic)));
+                changed.extend(self.topic(name).map(|topic| (&topic.name, topic)));
             }
         }
-        changes.extend(set.into_values().cloned().map(TopicChange::Set));
+        changes.extend(changed.into_values().cloned().map(TopicChange::Set));
         changes
     }
 
@@ -184,8 +184,8 @@ impl Image {
     pub fn changed_partitions(&self, topic: &Topic, older: &Self) -> Vec<i32> {
         let old = older.topic_by_id(topic.id).filter(|_| self.has_same_config(topic, older));
         let is_same = |old: &Topic, index: i32| {
-            let (place, tier) = (topic.partition(index), topic.tiers.get(&index));
-            old.partition(index) == place && old.tiers.get(&index) == tier
+            let (state, pointer) = (topic.partition(index), topic.manifest_pointers.get(&index));
+            old.partition(index) == state && old.manifest_pointers.get(&index) == pointer
         };
         let indexes = (0..).zip(&topic.partitions).map(|(index, _)| index);
         indexes.filter(|index| old.is_none_or(|old| !is_same(old, *index))).collect()
@@ -193,7 +193,7 @@ impl Image {
 }
 
 fn collision_entry(name: &Arc<str>) -> (Arc<str>, Arc<str>) {
-    let key = flattened(name).to_ascii_lowercase();
+    let key = metric_name(name).to_ascii_lowercase();
     (if key == **name { Arc::clone(name) } else { key.into() }, Arc::clone(name))
 }
 

@@ -13,7 +13,7 @@ use super::super::brokers::UnknownBroker;
 use super::super::controller::{Controller, Decision};
 use super::super::image::{Partition, Topic};
 use super::super::record::Record;
-use super::change::{Change, is_live};
+use super::change::{PartitionChangeBuilder, is_live};
 
 /// A leader says who is in sync with it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -65,14 +65,14 @@ pub enum AlterPartitionError {
     },
     /// INVALID_REQUEST.
     #[error("{0}")]
-    Request(&'static str),
+    InvalidRequest(&'static str),
     /// INELIGIBLE_REPLICA.
-    #[error("broker {id} is not eligible for the ISR: it is {why}")]
+    #[error("broker {id} is not eligible for the ISR: it is {reason}")]
     IneligibleReplica {
         /// The replica.
         id: BrokerId,
         /// What it is.
-        why: &'static str,
+        reason: &'static str,
     },
     /// NEW_LEADER_ELECTED: the change was made, and somebody else leads: the asker's replica is moved away.
     #[error("a new leader was elected")]
@@ -81,7 +81,7 @@ pub enum AlterPartitionError {
 
 impl AlterPartitionError {
     /// Whether the change was made all the same.
-    pub fn is_made(&self) -> bool {
+    pub fn was_applied(&self) -> bool {
         matches!(self, Self::NewLeaderElected)
     }
 }
@@ -99,31 +99,32 @@ impl Controller<'_> {
         &self,
         leader: BrokerId,
         broker_epoch: i64,
-        asked: Vec<AlterPartition>,
+        requests: Vec<AlterPartition>,
     ) -> Decision<Result<AlterPartitionReply, UnknownBroker>> {
-        if let Err(unknown) = self.registered(leader, broker_epoch) {
-            return Decision::nothing(Err(unknown));
+        if let Err(error) = self.registered_broker(leader, broker_epoch) {
+            return Decision::reply_only(Err(error));
         }
         let mut records = BTreeMap::new();
-        let mut reply = Vec::with_capacity(asked.len());
-        for one in asked {
-            let (topic_id, index) = (one.topic_id, one.index);
-            let gives_up = one.isr.is_empty();
+        let mut reply = Vec::with_capacity(requests.len());
+        for request in requests {
+            let (topic_id, index) = (request.topic_id, request.index);
+            let reports_damage = request.isr.is_empty();
             let result = if records.contains_key(&(topic_id, index)) {
-                Err(AlterPartitionError::Request("duplicate partition in the request"))
-            } else if gives_up {
-                self.give_up(leader, &one)
+                Err(AlterPartitionError::InvalidRequest("duplicate partition in the request"))
+            } else if reports_damage {
+                self.handle_damaged_log(leader, &request)
             } else {
-                self.alter_partition(leader, one)
+                self.alter_partition(leader, request)
             };
             if let Ok(partition) = &result {
                 records.insert((topic_id, index), partition.clone());
             }
-            let result =
-                result.and_then(|partition| match gives_up || partition.leader == Some(leader) {
+            let result = result.and_then(|partition| {
+                match reports_damage || partition.leader == Some(leader) {
                     true => Ok(partition),
                     false => Err(AlterPartitionError::NewLeaderElected),
-                });
+                }
+            });
             reply.push(((topic_id, index), result));
         }
         let record =
@@ -134,26 +135,27 @@ impl Controller<'_> {
     fn alter_partition(
         &self,
         leader: BrokerId,
-        asked: AlterPartition,
+        request: AlterPartition,
     ) -> Result<Partition, AlterPartitionError> {
-        let (topic, partition) = self.compared(leader, &asked)?;
-        let ids: Vec<BrokerId> = asked.isr.iter().map(|(id, _)| *id).collect();
+        let (topic, partition) = self.check_leader_and_epochs(leader, &request)?;
+        let ids: Vec<BrokerId> = request.isr.iter().map(|(id, _)| *id).collect();
         let is_replica = |id: &BrokerId| partition.replicas.contains(id);
-        let is_twice = |(at, id): (usize, &BrokerId)| ids[..at].contains(id);
-        if !ids.iter().all(is_replica) || ids.iter().enumerate().any(is_twice) {
-            return Err(AlterPartitionError::Request(
+        let is_duplicate = |(position, id): (usize, &BrokerId)| ids[..position].contains(id);
+        if !ids.iter().all(is_replica) || ids.iter().enumerate().any(is_duplicate) {
+            return Err(AlterPartitionError::InvalidRequest(
                 "the ISR must contain only assigned replicas, without duplicates",
             ));
         }
         if !ids.contains(&leader) {
-            return Err(AlterPartitionError::Request("the ISR must contain the leader"));
+            return Err(AlterPartitionError::InvalidRequest("the ISR must contain the leader"));
         }
-        for (id, epoch) in asked.isr {
-            self.may_be_in_sync(id, epoch, id == leader, partition.isr.contains(&id))
-                .map_err(|why| AlterPartitionError::IneligibleReplica { id, why })?;
+        for (id, epoch) in request.isr {
+            self.check_isr_eligibility(id, epoch, id == leader, partition.isr.contains(&id))
+                .map_err(|reason| AlterPartitionError::IneligibleReplica { id, reason })?;
         }
-        let change = Change::of(self.image, partition, self.min_isr(topic)).set_isr(ids);
-        Ok(change.decide().unwrap_or_else(|| renewed(partition)))
+        let change =
+            PartitionChangeBuilder::new(self.image, partition, self.min_isr(topic)).set_isr(ids);
+        Ok(change.build().unwrap_or_else(|| with_next_partition_epoch(partition)))
     }
 
     /// The asker's log is damaged: as after the crash of a machine it has no standing any more, unless nobody
@@ -162,79 +164,83 @@ impl Controller<'_> {
     ///
     /// One that cannot be read tells nobody anything, and is as good as a lost disk: it would lead for ever and serve
     /// nothing.
-    fn give_up(
+    fn handle_damaged_log(
         &self,
         id: BrokerId,
-        asked: &AlterPartition,
+        request: &AlterPartition,
     ) -> Result<Partition, AlterPartitionError> {
-        let (topic, partition) = self.found(asked)?;
+        let (topic, partition) = self.requested_partition(request)?;
         if !partition.replicas.contains(&id) {
-            return Err(AlterPartitionError::Request(
+            return Err(AlterPartitionError::InvalidRequest(
                 "the broker is not a replica of the partition",
             ));
         }
-        if asked.leader_epoch > partition.leader_epoch {
+        if request.leader_epoch > partition.leader_epoch {
             return Err(AlterPartitionError::NotController);
         }
-        if asked.leader_epoch < partition.leader_epoch {
+        if request.leader_epoch < partition.leader_epoch {
             return Err(AlterPartitionError::FencedLeaderEpoch { current: partition.leader_epoch });
         }
-        let change = Change::of(self.image, partition, self.min_isr(topic));
-        let has_nothing = asked.partition_epoch == AlterPartition::UNREADABLE;
-        let is_last =
+        let change = PartitionChangeBuilder::new(self.image, partition, self.min_isr(topic));
+        let is_unreadable = request.partition_epoch == AlterPartition::UNREADABLE;
+        let is_last_isr_member =
             partition.leader.is_none() && partition.isr == [id] && partition.elr.is_empty();
-        if is_last
-            && asked.partition_epoch == AlterPartition::SHORTENED
+        if is_last_isr_member
+            && request.partition_epoch == AlterPartition::SHORTENED
             && self.image.has_unclean_recovery()
         {
             // An unclean recovery looks for a better log, and records what is lost.
-            let next = change.restarts_unverified(id, true, false).decide();
-            return Ok(next.unwrap_or_else(|| renewed(partition)));
+            let next = change.restart_unverified(id, true, false).build();
+            return Ok(next.unwrap_or_else(|| with_next_partition_epoch(partition)));
         }
-        if partition.leader != Some(id) || has_nothing {
-            let next = change.loses(id, has_nothing).decide();
-            return Ok(next.unwrap_or_else(|| renewed(partition)));
+        if partition.leader != Some(id) || is_unreadable {
+            let next = change.mark_log_incomplete(id, is_unreadable).build();
+            return Ok(next.unwrap_or_else(|| with_next_partition_epoch(partition)));
         }
-        let nobody = AlterPartitionError::Request("no other replica is eligible to become leader");
-        change.hands_over(id).decide().ok_or(nobody)
+        let no_successor =
+            AlterPartitionError::InvalidRequest("no other replica is eligible to become leader");
+        change.transfer_leadership(id).build().ok_or(no_successor)
     }
 
-    fn found(&self, asked: &AlterPartition) -> Result<(&Topic, &Partition), AlterPartitionError> {
+    fn requested_partition(
+        &self,
+        request: &AlterPartition,
+    ) -> Result<(&Topic, &Partition), AlterPartitionError> {
         let topic =
-            self.image.topic_by_id(asked.topic_id).ok_or(AlterPartitionError::UnknownTopicId)?;
+            self.image.topic_by_id(request.topic_id).ok_or(AlterPartitionError::UnknownTopicId)?;
         let partition =
-            topic.partition(asked.index).ok_or(AlterPartitionError::UnknownPartition)?;
+            topic.partition(request.index).ok_or(AlterPartitionError::UnknownPartition)?;
         Ok((topic, partition))
     }
 
     /// The partition, if the asker knows it as it is.
-    fn compared(
+    fn check_leader_and_epochs(
         &self,
         leader: BrokerId,
-        asked: &AlterPartition,
+        request: &AlterPartition,
     ) -> Result<(&Topic, &Partition), AlterPartitionError> {
-        let (topic, partition) = self.found(asked)?;
+        let (topic, partition) = self.requested_partition(request)?;
         let (leader_epoch, partition_epoch) = (partition.leader_epoch, partition.partition_epoch);
-        if asked.leader_epoch > leader_epoch || asked.partition_epoch > partition_epoch {
+        if request.leader_epoch > leader_epoch || request.partition_epoch > partition_epoch {
             return Err(AlterPartitionError::NotController);
         }
-        if asked.leader_epoch < leader_epoch {
+        if request.leader_epoch < leader_epoch {
             return Err(AlterPartitionError::FencedLeaderEpoch { current: leader_epoch });
         }
         if partition.leader != Some(leader) {
-            return Err(AlterPartitionError::Request("only the leader can change the ISR"));
+            return Err(AlterPartitionError::InvalidRequest("only the leader can change the ISR"));
         }
-        if asked.partition_epoch < partition_epoch {
+        if request.partition_epoch < partition_epoch {
             return Err(AlterPartitionError::InvalidUpdateVersion { current: partition_epoch });
         }
         Ok((topic, partition))
     }
 
-    fn may_be_in_sync(
+    fn check_isr_eligibility(
         &self,
         id: BrokerId,
         epoch: i64,
-        leads: bool,
+        is_leader: bool,
         is_in_sync: bool,
     ) -> Result<(), &'static str> {
         match self.image.broker(id) {
@@ -242,7 +248,7 @@ impl Controller<'_> {
             Some(_) if !is_live(self.image, id) => Err("fenced"),
             // It does not join any more; who is in sync leaves when it has heard who leads.
             Some(broker) if broker.in_controlled_shutdown && !is_in_sync => Err("shutting down"),
-            Some(broker) if broker.epoch != epoch && !(leads && epoch == -1) => {
+            Some(broker) if broker.epoch != epoch && !(is_leader && epoch == -1) => {
                 Err("registered with a different broker epoch")
             }
             Some(_) => Ok(()),
@@ -251,7 +257,7 @@ impl Controller<'_> {
 }
 
 /// As it is, and yet another state: what was asked before about the one before is void.
-fn renewed(partition: &Partition) -> Partition {
+fn with_next_partition_epoch(partition: &Partition) -> Partition {
     Partition { partition_epoch: partition.partition_epoch + 1, ..partition.clone() }
 }
 

@@ -1,156 +1,161 @@
 //! Tables: a partition as `leader/replicas/isr/elr/adding/removing`, brokers that are there, what happens.
 
-use super::Change;
+use super::PartitionChangeBuilder;
 use crate::ids::BrokerId;
-use crate::metadata::invariants_test::{Cluster, partition, shape};
+use crate::metadata::invariants_test::{Cluster, format_partition, parse_partition};
 
 /// Brokers 1 to 4, of which `gone` are fenced and `stopping` shut down.
 fn check(
     before: &str,
-    (gone, stopping): (&[i32], &[i32]),
-    change: impl FnOnce(Change<'_>) -> Change<'_>,
+    (fenced, stopping): (&[i32], &[i32]),
+    change: impl FnOnce(PartitionChangeBuilder<'_>) -> PartitionChangeBuilder<'_>,
     expected: &str,
 ) {
-    let mut cluster = Cluster::of(4);
-    for id in gone {
+    let mut cluster = Cluster::with_brokers(4);
+    for id in fenced {
         cluster.run(|c| c.fence_broker(BrokerId(*id), i64::from(*id), true)).unwrap();
     }
     for id in stopping {
-        cluster.stop(*id);
+        cluster.begin_shutdown(*id);
     }
-    let before = partition(before);
-    let after = change(Change::of(&cluster.image, &before, 2)).decide();
+    let before = parse_partition(before);
+    let after = change(PartitionChangeBuilder::new(&cluster.image, &before, 2)).build();
     let text = after.map_or("same".to_owned(), |after| {
         assert_eq!(after.partition_epoch, before.partition_epoch + 1);
-        format!("{} +{}", shape(&after), after.leader_epoch.0 - before.leader_epoch.0)
+        format!("{} +{}", format_partition(&after), after.leader_epoch.0 - before.leader_epoch.0)
     });
     assert_eq!(text, expected);
 }
 
-fn leaves(id: i32) -> impl FnOnce(Change<'_>) -> Change<'_> {
-    move |change| change.leaves(BrokerId(id))
+fn remove_from_isr(
+    id: i32,
+) -> impl FnOnce(PartitionChangeBuilder<'_>) -> PartitionChangeBuilder<'_> {
+    move |change| change.remove_from_isr(BrokerId(id))
 }
 
-fn loses(id: i32, has_nothing: bool) -> impl FnOnce(Change<'_>) -> Change<'_> {
-    move |change| change.loses(BrokerId(id), has_nothing)
+fn mark_incomplete(
+    id: i32,
+    is_log_empty: bool,
+) -> impl FnOnce(PartitionChangeBuilder<'_>) -> PartitionChangeBuilder<'_> {
+    move |change| change.mark_log_incomplete(BrokerId(id), is_log_empty)
 }
 
-fn hands(id: i32) -> impl FnOnce(Change<'_>) -> Change<'_> {
-    move |change| change.hands_over(BrokerId(id))
+fn transfer_from(id: i32) -> impl FnOnce(PartitionChangeBuilder<'_>) -> PartitionChangeBuilder<'_> {
+    move |change| change.transfer_leadership(BrokerId(id))
 }
 
-fn isr(ids: &[i32]) -> impl FnOnce(Change<'_>) -> Change<'_> {
+fn set_isr(ids: &[i32]) -> impl FnOnce(PartitionChangeBuilder<'_>) -> PartitionChangeBuilder<'_> {
     move |change| change.set_isr(ids.iter().map(|id| BrokerId(*id)).collect())
 }
 
-fn uncleanly(change: Change<'_>) -> Change<'_> {
-    change.uncleanly()
+fn allow_unclean(change: PartitionChangeBuilder<'_>) -> PartitionChangeBuilder<'_> {
+    change.allow_unclean_election()
 }
 
-fn nothing(change: Change<'_>) -> Change<'_> {
+fn no_change(change: PartitionChangeBuilder<'_>) -> PartitionChangeBuilder<'_> {
     change
 }
 
 #[test]
-fn a_leader_that_leaves_is_followed_by_the_next_in_sync() {
-    check("1/1,2,3/1,2,3", (&[1], &[]), leaves(1), "2/1,2,3/2,3 +1");
-    check("1/1,2,3/1,2,3", (&[1, 2], &[]), leaves(1), "3/1,2,3/2,3 +1");
-    check("1/1,2,3/1,3", (&[1], &[]), leaves(1), "3/1,2,3/3/1 +1");
-    check("1/1,2,3/1,2,3", (&[2], &[]), leaves(2), "1/1,2,3/1,3 +1");
-    check("1/1,2,3/1,2,3", (&[4], &[]), leaves(4), "same");
-    check("1/1,2,3/1,2,3", (&[1], &[2]), leaves(1), "3/1,2,3/2,3 +1");
-    check("1/1,2/1,2", (&[1], &[2]), leaves(1), "2/1,2/2/1 +1");
+fn leader_that_leaves_is_replaced_by_the_next_isr_member() {
+    check("1/1,2,3/1,2,3", (&[1], &[]), remove_from_isr(1), "2/1,2,3/2,3 +1");
+    check("1/1,2,3/1,2,3", (&[1, 2], &[]), remove_from_isr(1), "3/1,2,3/2,3 +1");
+    check("1/1,2,3/1,3", (&[1], &[]), remove_from_isr(1), "3/1,2,3/3/1 +1");
+    check("1/1,2,3/1,2,3", (&[2], &[]), remove_from_isr(2), "1/1,2,3/1,3 +1");
+    check("1/1,2,3/1,2,3", (&[4], &[]), remove_from_isr(4), "same");
+    check("1/1,2,3/1,2,3", (&[1], &[2]), remove_from_isr(1), "3/1,2,3/2,3 +1");
+    check("1/1,2/1,2", (&[1], &[2]), remove_from_isr(1), "2/1,2/2/1 +1");
 }
 
 #[test]
-fn who_leaves_too_few_behind_stays_eligible() {
-    check("1/1,2,3/1,2", (&[2], &[]), leaves(2), "1/1,2,3/1/2 +1");
-    check("1/1,2,3/1/2", (&[1, 2], &[]), leaves(1), "-/1,2,3/1/2 +1");
-    check("1/1,2,3/1/2", (&[1], &[]), leaves(1), "2/1,2,3/2/1 +1");
-    check("1/1/1", (&[1], &[]), leaves(1), "-/1/1 +1");
+fn replica_that_leaves_the_isr_below_the_minimum_joins_the_elr() {
+    check("1/1,2,3/1,2", (&[2], &[]), remove_from_isr(2), "1/1,2,3/1/2 +1");
+    check("1/1,2,3/1/2", (&[1, 2], &[]), remove_from_isr(1), "-/1,2,3/1/2 +1");
+    check("1/1,2,3/1/2", (&[1], &[]), remove_from_isr(1), "2/1,2,3/2/1 +1");
+    check("1/1/1", (&[1], &[]), remove_from_isr(1), "-/1/1 +1");
 }
 
 #[test]
-fn whoever_has_the_records_leads_when_it_is_back() {
-    check("-/1,2,3/1/2", (&[1, 3], &[]), nothing, "2/1,2,3/2/1 +1");
-    check("-/1,2,3/1/2", (&[2, 3], &[]), nothing, "1/1,2,3/1/2 +1");
-    check("-/1,2,3/1/2", (&[1, 2], &[]), nothing, "same");
-    check("-/1,2,3/", (&[], &[]), nothing, "same");
+fn isr_or_elr_member_is_elected_when_it_returns() {
+    check("-/1,2,3/1/2", (&[1, 3], &[]), no_change, "2/1,2,3/2/1 +1");
+    check("-/1,2,3/1/2", (&[2, 3], &[]), no_change, "1/1,2,3/1/2 +1");
+    check("-/1,2,3/1/2", (&[1, 2], &[]), no_change, "same");
+    check("-/1,2,3/", (&[], &[]), no_change, "same");
 }
 
 #[test]
-fn enough_in_sync_end_the_standing_of_the_others() {
-    check("1/1,2,3/1/2", (&[], &[]), isr(&[1, 3]), "1/1,2,3/1,3 +0");
-    check("1/1,2,3/1,2,3", (&[], &[]), isr(&[1]), "1/1,2,3/1/2,3 +0");
-    check("1/1,2,3/1,2", (&[], &[]), isr(&[1, 2, 3]), "1/1,2,3/1,2,3 +0");
-    check("1/1/1", (&[], &[]), isr(&[1]), "same");
+fn elr_is_cleared_when_the_isr_reaches_the_minimum() {
+    check("1/1,2,3/1/2", (&[], &[]), set_isr(&[1, 3]), "1/1,2,3/1,3 +0");
+    check("1/1,2,3/1,2,3", (&[], &[]), set_isr(&[1]), "1/1,2,3/1/2,3 +0");
+    check("1/1,2,3/1,2", (&[], &[]), set_isr(&[1, 2, 3]), "1/1,2,3/1,2,3 +0");
+    check("1/1/1", (&[], &[]), set_isr(&[1]), "same");
 }
 
 #[test]
-fn replicas_that_are_yet_to_come_do_not_raise_what_is_enough() {
-    check("1/1,2,3/1,2//2,3", (&[1], &[]), leaves(1), "2/1,2,3/2//2,3 +1");
-    check("1/1,2,3/1,2//3", (&[1], &[]), leaves(1), "2/1,2,3/2/1/3 +1");
+fn adding_replicas_do_not_raise_the_effective_min_isr() {
+    check("1/1,2,3/1,2//2,3", (&[1], &[]), remove_from_isr(1), "2/1,2,3/2//2,3 +1");
+    check("1/1,2,3/1,2//3", (&[1], &[]), remove_from_isr(1), "2/1,2,3/2/1/3 +1");
 }
 
 #[test]
-fn a_log_that_lost_something_leaves_both_sets() {
-    check("1/1,2,3/1/2", (&[2], &[]), loses(2, false), "1/1,2,3/1 +0");
-    check("-/1,2,3/1/2,3", (&[1, 2, 3], &[]), loses(1, false), "-/1,2,3/2/3 +0");
-    check("-/1,2,3/1/2,3", (&[1, 2], &[]), loses(1, false), "3/1,2,3/3/2 +1");
-    check("-/1,2,3/1", (&[1], &[]), loses(1, false), "same");
-    check("-/1,2,3/1", (&[1], &[]), loses(1, true), "-/2,3,1/ +0");
-    check("-/1/1", (&[1], &[]), loses(1, true), "same");
+fn incomplete_log_leaves_both_isr_and_elr() {
+    check("1/1,2,3/1/2", (&[2], &[]), mark_incomplete(2, false), "1/1,2,3/1 +0");
+    check("-/1,2,3/1/2,3", (&[1, 2, 3], &[]), mark_incomplete(1, false), "-/1,2,3/2/3 +0");
+    check("-/1,2,3/1/2,3", (&[1, 2], &[]), mark_incomplete(1, false), "3/1,2,3/3/2 +1");
+    check("-/1,2,3/1", (&[1], &[]), mark_incomplete(1, false), "same");
+    check("-/1,2,3/1", (&[1], &[]), mark_incomplete(1, true), "-/2,3,1/ +0");
+    check("-/1/1", (&[1], &[]), mark_incomplete(1, true), "same");
 }
 
 #[test]
-fn who_has_nothing_is_the_last_that_a_person_chooses() {
-    check("1/1,2,3/1", (&[1], &[]), loses(1, true), "-/2,3,1/ +1");
+fn empty_replica_is_the_last_choice_in_an_unclean_election() {
+    check("1/1,2,3/1", (&[1], &[]), mark_incomplete(1, true), "-/2,3,1/ +1");
     // Nobody knows yet that the others are lost as well.
-    check("-/1,2,3/2", (&[1, 2], &[]), loses(1, true), "-/2,3,1/2 +0");
-    check("-/2,3,1/2", (&[1, 2], &[]), loses(2, true), "-/3,1,2/ +0");
-    check("-/3,1,2/", (&[], &[]), uncleanly, "3/3,1,2/3 +1");
-    check("-/3,1,2/", (&[], &[3]), uncleanly, "3/3,1,2/3 +1");
-    check("2/1,2,3/2", (&[1], &[]), loses(1, true), "same");
+    check("-/1,2,3/2", (&[1, 2], &[]), mark_incomplete(1, true), "-/2,3,1/2 +0");
+    check("-/2,3,1/2", (&[1, 2], &[]), mark_incomplete(2, true), "-/3,1,2/ +0");
+    check("-/3,1,2/", (&[], &[]), allow_unclean, "3/3,1,2/3 +1");
+    check("-/3,1,2/", (&[], &[3]), allow_unclean, "3/3,1,2/3 +1");
+    check("2/1,2,3/2", (&[1], &[]), mark_incomplete(1, true), "same");
     // Nor does one come first that is yet to come, whatever is asked for.
-    check("-/4,2,1/1//4/1", (&[1], &[]), loses(1, true), "-/4,2,1///4/1 +0");
-    check("-/4,2,1///4/1", (&[1, 4], &[]), loses(4, true), "same");
-    check("-/4,2,1///4/1", (&[1], &[]), uncleanly, "2/4,2,1/2//4/1 +1");
+    check("-/4,2,1/1//4/1", (&[1], &[]), mark_incomplete(1, true), "-/4,2,1///4/1 +0");
+    check("-/4,2,1///4/1", (&[1, 4], &[]), mark_incomplete(4, true), "same");
+    check("-/4,2,1///4/1", (&[1], &[]), allow_unclean, "2/4,2,1/2//4/1 +1");
 }
 
 #[test]
-fn only_a_person_chooses_a_leader_that_lacks_records() {
-    check("-/1,2,3/1", (&[1], &[]), uncleanly, "2/1,2,3/2 +1");
-    check("-/1,2,3/1/3", (&[1], &[]), uncleanly, "3/1,2,3/3/1 +1");
-    check("-/1,2,3/", (&[1, 2], &[]), uncleanly, "3/1,2,3/3 +1");
-    check("-/1,2,3/1/2", (&[1, 2, 3], &[]), uncleanly, "same");
+fn only_an_unclean_election_picks_a_leader_that_lacks_records() {
+    check("-/1,2,3/1", (&[1], &[]), allow_unclean, "2/1,2,3/2 +1");
+    check("-/1,2,3/1/3", (&[1], &[]), allow_unclean, "3/1,2,3/3/1 +1");
+    check("-/1,2,3/", (&[1, 2], &[]), allow_unclean, "3/1,2,3/3 +1");
+    check("-/1,2,3/1/2", (&[1, 2, 3], &[]), allow_unclean, "same");
 }
 
 #[test]
-fn a_stopping_broker_gives_away_what_others_can_lead() {
-    check("1/1,2,3/1,2,3", (&[], &[1]), hands(1), "2/1,2,3/1,2,3 +1");
-    check("1/1,2,3/1,2,3", (&[], &[2]), hands(2), "same");
-    check("1/1,2/1,2", (&[], &[1]), hands(1), "2/1,2/1,2 +1");
-    check("1/1,2,3/1", (&[], &[1]), hands(1), "same");
-    check("1/1,2/1,2", (&[], &[1, 2]), hands(1), "same");
-    check("1/1,2/1,2", (&[], &[1, 2]), hands(2), "same");
+fn stopping_broker_transfers_leadership_to_an_active_isr_member() {
+    check("1/1,2,3/1,2,3", (&[], &[1]), transfer_from(1), "2/1,2,3/1,2,3 +1");
+    check("1/1,2,3/1,2,3", (&[], &[2]), transfer_from(2), "same");
+    check("1/1,2/1,2", (&[], &[1]), transfer_from(1), "2/1,2/1,2 +1");
+    check("1/1,2,3/1", (&[], &[1]), transfer_from(1), "same");
+    check("1/1,2/1,2", (&[], &[1, 2]), transfer_from(1), "same");
+    check("1/1,2/1,2", (&[], &[1, 2]), transfer_from(2), "same");
 }
 
 #[test]
-fn replicas_go_when_those_that_come_are_in_sync_and_enough() {
-    check("1/4,2,1/1,2//4/1", (&[], &[]), nothing, "same");
-    check("1/4,2,1/1,2//4/1", (&[], &[]), isr(&[1, 2, 4]), "4/4,2,1/1,2,4//4/1 +1");
-    check("4/4,2,1/1,2,4//4/1", (&[], &[]), isr(&[1, 2, 4]), "same");
-    check("4/4,2,1/1,2,4//4/1", (&[], &[]), isr(&[2, 4]), "4/4,2/2,4 +1");
-    check("4/4,2,1/1,2,4//4/1", (&[1], &[]), leaves(1), "4/4,2/2,4 +1");
-    check("1/4,2,1/1,2//4/1", (&[], &[]), isr(&[1, 4]), "1/4,2,1/1,4//4/1 +0");
-    check("2/4,2,1/1,2//4/1", (&[], &[]), isr(&[1, 2, 4]), "2/4,2,1/1,2,4//4/1 +0");
-    check("2/4,2,1/1,2//4/1", (&[], &[]), isr(&[2, 4]), "2/4,2/2,4 +1");
+fn reassignment_completes_when_new_replicas_are_in_sync_and_enough_remain() {
+    check("1/4,2,1/1,2//4/1", (&[], &[]), no_change, "same");
+    check("1/4,2,1/1,2//4/1", (&[], &[]), set_isr(&[1, 2, 4]), "4/4,2,1/1,2,4//4/1 +1");
+    check("4/4,2,1/1,2,4//4/1", (&[], &[]), set_isr(&[1, 2, 4]), "same");
+    check("4/4,2,1/1,2,4//4/1", (&[], &[]), set_isr(&[2, 4]), "4/4,2/2,4 +1");
+    check("4/4,2,1/1,2,4//4/1", (&[1], &[]), remove_from_isr(1), "4/4,2/2,4 +1");
+    check("1/4,2,1/1,2//4/1", (&[], &[]), set_isr(&[1, 4]), "1/4,2,1/1,4//4/1 +0");
+    check("2/4,2,1/1,2//4/1", (&[], &[]), set_isr(&[1, 2, 4]), "2/4,2,1/1,2,4//4/1 +0");
+    check("2/4,2,1/1,2//4/1", (&[], &[]), set_isr(&[2, 4]), "2/4,2/2,4 +1");
     // Nobody who is about to stop counts among those that stay.
-    check("1/4,2,1/1,2//4/1", (&[], &[2]), isr(&[1, 2, 4]), "1/4,2,1/1,2,4//4/1 +0");
+    check("1/4,2,1/1,2//4/1", (&[], &[2]), set_isr(&[1, 2, 4]), "1/4,2,1/1,2,4//4/1 +0");
     // What was moved away and came back before it had gone.
-    check("4/2,1,4/1,2,4//4/4", (&[], &[]), nothing, "2/2,1,4/1,2,4//4/4 +1");
-    check("1/1,2,3/1/2//3", (&[2, 3], &[]), nothing, "1/1,2/1/2 +1");
+    check("4/2,1,4/1,2,4//4/4", (&[], &[]), no_change, "2/2,1,4/1,2,4//4/4 +1");
+    check("1/1,2,3/1/2//3", (&[2, 3], &[]), no_change, "1/1,2/1/2 +1");
     // Who leaves the in-sync replicas now is eligible, and does not go.
-    check("1/2,3,1/1,3///1", (&[1], &[]), leaves(1), "3/2,3,1/3/1//1 +1");
-    check("1/2,3,1/1,3///1", (&[1], &[]), loses(1, true), "3/2,3/3 +1");
+    check("1/2,3,1/1,3///1", (&[1], &[]), remove_from_isr(1), "3/2,3,1/3/1//1 +1");
+    check("1/2,3,1/1,3///1", (&[1], &[]), mark_incomplete(1, true), "3/2,3/3 +1");
 }

@@ -5,11 +5,11 @@ use crate::ids::BrokerId;
 use super::super::controller::{Controller, Decision};
 use super::super::image::{Partition, Topic};
 use super::super::record::Record;
-use super::change::{Change, may_take_over};
+use super::change::{PartitionChangeBuilder, accepts_leadership};
 
 /// Who may be elected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Election {
+pub enum ElectionType {
     /// The first replica, if it is in sync.
     Preferred,
     /// Where nobody leads, the first live replica: committed records that it lacks are lost. This is the fallback of
@@ -52,15 +52,15 @@ impl Controller<'_> {
     /// Elects leaders of these partitions, or of all, and then names only those that needed it.
     pub fn elect_leaders(
         &self,
-        election: Election,
+        election: ElectionType,
         partitions: Option<Vec<(String, i32)>>,
     ) -> Decision<ElectLeadersReply> {
         let is_all = partitions.is_none();
-        let mut asked = partitions.unwrap_or_else(|| self.every_partition());
-        asked.sort();
-        asked.dedup();
-        let mut decision = Decision::nothing(Vec::new());
-        for (name, index) in asked {
+        let mut requested = partitions.unwrap_or_else(|| self.all_partitions());
+        requested.sort();
+        requested.dedup();
+        let mut decision = Decision::reply_only(Vec::new());
+        for (name, index) in requested {
             let topic = self.image.topic(&name);
             let found = topic.and_then(|topic| Some((topic, topic.partition(index)?)));
             let result = found.ok_or(ElectLeaderError::UnknownPartition);
@@ -76,35 +76,36 @@ impl Controller<'_> {
         decision
     }
 
-    pub(super) fn every_partition(&self) -> Vec<(String, i32)> {
+    pub(super) fn all_partitions(&self) -> Vec<(String, i32)> {
         let topics = self.image.topics();
-        let named = topics.flat_map(|topic| {
+        let partitions = topics.flat_map(|topic| {
             (0..).zip(&topic.partitions).map(|(index, _)| (topic.name.to_string(), index))
         });
-        named.collect()
+        partitions.collect()
     }
 
     pub(super) fn elect_leader(
         &self,
-        election: Election,
+        election: ElectionType,
         topic: &Topic,
         partition: &Partition,
     ) -> Result<Partition, ElectLeaderError> {
         // Most partitions need none when all are meant.
-        let change = || Change::of(self.image, partition, self.min_isr(topic));
+        let change = || PartitionChangeBuilder::new(self.image, partition, self.min_isr(topic));
         match election {
-            Election::Preferred => {
+            ElectionType::Preferred => {
                 let id = partition.replicas[0];
-                let is_ready = partition.isr.contains(&id) && may_take_over(self.image, id);
+                let is_ready = partition.isr.contains(&id) && accepts_leadership(self.image, id);
                 if partition.leader == Some(id) {
                     return Err(ElectLeaderError::NotNeeded);
                 }
-                let elected = is_ready.then(|| change().set_leader(id).decide()).flatten();
+                let elected = is_ready.then(|| change().set_leader(id).build()).flatten();
                 elected.ok_or(ElectLeaderError::PreferredNotAvailable { id })
             }
-            Election::Unclean if partition.leader.is_some() => Err(ElectLeaderError::NotNeeded),
-            Election::Unclean => {
-                let elected = change().uncleanly().decide().filter(|next| next.leader.is_some());
+            ElectionType::Unclean if partition.leader.is_some() => Err(ElectLeaderError::NotNeeded),
+            ElectionType::Unclean => {
+                let elected =
+                    change().allow_unclean_election().build().filter(|next| next.leader.is_some());
                 elected.ok_or(ElectLeaderError::NoneAvailable)
             }
         }
@@ -112,8 +113,8 @@ impl Controller<'_> {
 
     /// What follows for partitions from settings that have changed: with a smaller `min.insync.replicas`
     /// the replicas in sync may be enough, and then nobody else is eligible any more.
-    pub fn settle_partitions(&self) -> Decision<()> {
-        let records = self.each_partition(
+    pub fn reevaluate_partitions(&self) -> Decision<()> {
+        let records = self.change_partitions(
             |partition| {
                 !partition.elr.is_empty()
                     || !partition.last_known_elr.is_empty()

@@ -1,62 +1,62 @@
 //! ElectLeaders, and what follows from settings.
 
-use super::{ElectLeaderError as E, Election};
+use super::{ElectLeaderError as E, ElectionType};
 use crate::ids::BrokerId;
 use crate::metadata::invariants_test::Cluster;
 use crate::metadata::{AlterConfigs, Resource};
 
-fn elect(cluster: &mut Cluster, election: Election) -> Result<(), E> {
-    let asked = Some(vec![("t".to_owned(), 0)]);
-    cluster.run(|c| c.elect_leaders(election, asked)).remove(0).1
+fn elect(cluster: &mut Cluster, election: ElectionType) -> Result<(), E> {
+    let partitions = Some(vec![("t".to_owned(), 0)]);
+    cluster.run(|c| c.elect_leaders(election, partitions)).remove(0).1
 }
 
 #[test]
-fn the_preferred_leader_leads_if_it_is_in_sync() {
-    let mut cluster = Cluster::of(3);
-    cluster.place("2/1,2,3/1,2,3");
-    assert_eq!(elect(&mut cluster, Election::Preferred), Ok(()));
-    assert_eq!(cluster.shape(), "1/1,2,3/1,2,3");
-    assert_eq!(elect(&mut cluster, Election::Preferred), Err(E::NotNeeded));
-    cluster.place("2/1,2,3/2,3");
-    let away = E::PreferredNotAvailable { id: BrokerId(1) };
-    assert_eq!(elect(&mut cluster, Election::Preferred), Err(away));
-    assert_eq!(cluster.shape(), "2/1,2,3/2,3");
+fn preferred_leader_is_elected_if_it_is_in_sync() {
+    let mut cluster = Cluster::with_brokers(3);
+    cluster.set_partition("2/1,2,3/1,2,3");
+    assert_eq!(elect(&mut cluster, ElectionType::Preferred), Ok(()));
+    assert_eq!(cluster.partition_state(), "1/1,2,3/1,2,3");
+    assert_eq!(elect(&mut cluster, ElectionType::Preferred), Err(E::NotNeeded));
+    cluster.set_partition("2/1,2,3/2,3");
+    let not_available = E::PreferredNotAvailable { id: BrokerId(1) };
+    assert_eq!(elect(&mut cluster, ElectionType::Preferred), Err(not_available));
+    assert_eq!(cluster.partition_state(), "2/1,2,3/2,3");
 }
 
 #[test]
-fn an_unclean_leader_is_elected_only_where_nobody_else_can() {
-    let mut cluster = Cluster::of(2);
-    cluster.place("1/1,2/1");
-    assert_eq!(elect(&mut cluster, Election::Unclean), Err(E::NotNeeded));
+fn unclean_election_applies_only_to_a_leaderless_partition() {
+    let mut cluster = Cluster::with_brokers(2);
+    cluster.set_partition("1/1,2/1");
+    assert_eq!(elect(&mut cluster, ElectionType::Unclean), Err(E::NotNeeded));
     cluster.run(|c| c.fence_broker(BrokerId(1), 1, true)).unwrap();
-    assert_eq!(cluster.shape(), "-/1,2/1");
-    assert_eq!(elect(&mut cluster, Election::Unclean), Ok(()));
-    assert_eq!(cluster.shape(), "2/1,2/2");
+    assert_eq!(cluster.partition_state(), "-/1,2/1");
+    assert_eq!(elect(&mut cluster, ElectionType::Unclean), Ok(()));
+    assert_eq!(cluster.partition_state(), "2/1,2/2");
     cluster.run(|c| c.fence_broker(BrokerId(2), 2, true)).unwrap();
-    assert_eq!(elect(&mut cluster, Election::Unclean), Err(E::NoneAvailable));
+    assert_eq!(elect(&mut cluster, ElectionType::Unclean), Err(E::NoneAvailable));
 }
 
 #[test]
-fn all_partitions_name_only_those_that_needed_it() {
-    let mut cluster = Cluster::of(2);
+fn electing_all_partitions_omits_those_that_need_no_election() {
+    let mut cluster = Cluster::with_brokers(2);
     cluster.create("a", 2, 1);
-    cluster.place("2/1,2/1,2");
-    let reply = cluster.run(|c| c.elect_leaders(Election::Preferred, None));
+    cluster.set_partition("2/1,2/1,2");
+    let reply = cluster.run(|c| c.elect_leaders(ElectionType::Preferred, None));
     assert_eq!(reply, [(("t".to_owned(), 0), Ok(()))]);
-    let nowhere = Some(vec![("t".to_owned(), 1), ("no".to_owned(), 0)]);
-    let reply = cluster.run(|c| c.elect_leaders(Election::Preferred, nowhere));
+    let unknown = Some(vec![("t".to_owned(), 1), ("no".to_owned(), 0)]);
+    let reply = cluster.run(|c| c.elect_leaders(ElectionType::Preferred, unknown));
     assert!(reply.iter().all(|(_, result)| *result == Err(E::UnknownPartition)));
 }
 
 #[test]
-fn fewer_that_must_be_in_sync_end_the_standing_of_the_others() {
-    let mut cluster = Cluster::of(2).with("min.insync.replicas", "2");
-    cluster.place("1/1,2/1/2");
-    assert_eq!(cluster.run(|c| c.settle_partitions()), ());
-    assert_eq!(cluster.shape(), "1/1,2/1/2");
+fn lowering_min_isr_clears_the_elr() {
+    let mut cluster = Cluster::with_brokers(2).with_setting("min.insync.replicas", "2");
+    cluster.set_partition("1/1,2/1/2");
+    assert_eq!(cluster.run(|c| c.reevaluate_partitions()), ());
+    assert_eq!(cluster.partition_state(), "1/1,2/1/2");
     let configs = vec![("min.insync.replicas".to_owned(), Some("1".to_owned()))];
-    let asked = AlterConfigs { resource: Resource::Topic("t".into()), configs };
-    assert_eq!(cluster.run(|c| c.alter_configs(vec![asked], false))[0].1, Ok(()));
-    cluster.run(|c| c.settle_partitions());
-    assert_eq!(cluster.shape(), "1/1,2/1");
+    let request = AlterConfigs { resource: Resource::Topic("t".into()), configs };
+    assert_eq!(cluster.run(|c| c.alter_configs(vec![request], false))[0].1, Ok(()));
+    cluster.run(|c| c.reevaluate_partitions());
+    assert_eq!(cluster.partition_state(), "1/1,2/1");
 }

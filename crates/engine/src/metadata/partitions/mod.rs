@@ -3,19 +3,19 @@
 
 mod alter_partition;
 mod change;
-mod departures;
 mod elections;
+mod isr_removal;
+mod manifest_pointer;
 mod reassign;
 mod recovery;
 #[cfg(test)]
 mod speed_test;
-mod tiers;
 
 pub use alter_partition::{AlterPartition, AlterPartitionError, AlterPartitionReply};
-pub(super) use change::{Change, is_active, is_live, may_take_over};
-pub use departures::Departure;
-pub use elections::{ElectLeaderError, ElectLeadersReply, Election};
-pub(super) use reassign::begin;
+pub(super) use change::{PartitionChangeBuilder, accepts_leadership, is_active, is_live};
+pub use elections::{ElectLeaderError, ElectLeadersReply, ElectionType};
+pub use isr_removal::PendingIsrRemoval;
+pub use manifest_pointer::{CommitTier, CommitTierError};
+pub(super) use reassign::begin_reassignment;
 pub use reassign::{ReassignError, ReassignReply, Reassignment};
-pub use recovery::{LogReport, LogReports, LogSummary, Recovered, UncleanElectionReply};
-pub use tiers::{CommitTier, CommitTierError};
+pub use recovery::{LogReport, LogReports, LogSummary, RecoveryOutcome, UncleanElectionReply};

@@ -17,7 +17,7 @@ use crate::ids::BrokerId;
 use super::super::controller::{Controller, Decision};
 use super::super::image::{Partition, Topic};
 use super::super::record::Record;
-use super::change::Change;
+use super::change::PartitionChangeBuilder;
 
 /// Where the replicas of a partition shall go.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -44,7 +44,7 @@ pub enum ReassignError {
     NotInProgress,
     /// INVALID_REPLICA_ASSIGNMENT.
     #[error("{0}")]
-    Assignment(String),
+    InvalidAssignment(String),
     /// INVALID_REPLICATION_FACTOR (KIP-860).
     #[error("the request does not allow changing the replication factor from {current} to {found}")]
     ReplicationFactor {
@@ -62,18 +62,18 @@ impl Controller<'_> {
     /// Begins to move replicas, or cancels that.
     pub fn alter_reassignments(
         &self,
-        asked: Vec<Reassignment>,
+        requests: Vec<Reassignment>,
         may_change_replication_factor: bool,
     ) -> Decision<ReassignReply> {
         let mut seen = BTreeSet::new();
-        let mut decision = Decision::nothing(Vec::with_capacity(asked.len()));
-        for one in asked {
-            let key = (one.topic, one.index);
+        let mut decision = Decision::reply_only(Vec::with_capacity(requests.len()));
+        for request in requests {
+            let key = (request.topic, request.index);
             let result = match self.image.topic(&key.0) {
                 _ if !seen.insert(key.clone()) => Err(ReassignError::Duplicate),
                 None => Err(ReassignError::UnknownPartition),
                 Some(topic) => self
-                    .reassign(topic, one.index, one.replicas, may_change_replication_factor)
+                    .reassign(topic, request.index, request.replicas, may_change_replication_factor)
                     .map(|record| decision.records.extend(record)),
             };
             decision.reply.push((key, result));
@@ -89,41 +89,42 @@ impl Controller<'_> {
         may_change_replication_factor: bool,
     ) -> Result<Option<Record>, ReassignError> {
         let partition = topic.partition(index).ok_or(ReassignError::UnknownPartition)?;
-        let change = Change::of(self.image, partition, self.min_isr(topic));
+        let change = PartitionChangeBuilder::new(self.image, partition, self.min_isr(topic));
         let change = match replicas {
             None if !partition.is_reassigning() => return Err(ReassignError::NotInProgress),
-            None => begin(partition, &original(partition), change),
+            None => begin_reassignment(partition, &original_replicas(partition), change),
             Some(target) => {
-                let target =
-                    self.assigned(&target, target.len()).map_err(ReassignError::Assignment)?;
-                let current = original(partition).len();
+                let target = self
+                    .validate_assignment(&target, target.len())
+                    .map_err(ReassignError::InvalidAssignment)?;
+                let current = original_replicas(partition).len();
                 if target.len() != current && !may_change_replication_factor {
                     let found = target.len();
                     return Err(ReassignError::ReplicationFactor { current, found });
                 }
-                begin(partition, &target, change)
+                begin_reassignment(partition, &target, change)
             }
         };
-        let next = change.decide();
+        let next = change.build();
         Ok(next.map(|partition| Record::Partition { topic_id: topic.id, index, partition }))
     }
 }
 
 /// The replicas from before the move.
-fn original(partition: &Partition) -> Vec<BrokerId> {
+fn original_replicas(partition: &Partition) -> Vec<BrokerId> {
     let replicas = partition.replicas.iter().copied();
     replicas.filter(|id| !partition.adding.contains(id)).collect()
 }
 
 /// Begins to move the replicas of a partition.
-pub(in crate::metadata) fn begin<'a>(
+pub(in crate::metadata) fn begin_reassignment<'a>(
     partition: &Partition,
     target: &[BrokerId],
-    change: Change<'a>,
-) -> Change<'a> {
-    let original = original(partition);
-    let goes = |id: &BrokerId| !target.contains(id);
-    let removing: Vec<BrokerId> = partition.replicas.iter().copied().filter(goes).collect();
+    change: PartitionChangeBuilder<'a>,
+) -> PartitionChangeBuilder<'a> {
+    let original = original_replicas(partition);
+    let is_removed = |id: &BrokerId| !target.contains(id);
+    let removing: Vec<BrokerId> = partition.replicas.iter().copied().filter(is_removed).collect();
     let replicas: Vec<BrokerId> = target.iter().chain(&removing).copied().collect();
     let is_new = |id: &BrokerId| !original.contains(id);
     let adding = replicas.iter().copied().filter(is_new).collect();

@@ -6,27 +6,28 @@ use crate::metadata::invariants_test::Cluster;
 
 fn run(cluster: &mut Cluster, replicas: Option<&[i32]>) -> Result<(), E> {
     let replicas = replicas.map(<[i32]>::to_vec);
-    let asked = Reassignment { topic: "t".to_owned(), index: 0, replicas };
-    cluster.run(|c| c.alter_reassignments(vec![asked], true)).remove(0).1
+    let request = Reassignment { topic: "t".to_owned(), index: 0, replicas };
+    cluster.run(|c| c.alter_reassignments(vec![request], true)).remove(0).1
 }
 
 /// Asks for `target`, and then everybody catches up.
-fn check(before: &str, target: &[i32], begun: &str, done: &str) {
-    let mut cluster = Cluster::of(6).with("min.insync.replicas", "2");
-    cluster.place(before);
+fn check(before: &str, target: &[i32], started: &str, completed: &str) {
+    let mut cluster = Cluster::with_brokers(6).with_setting("min.insync.replicas", "2");
+    cluster.set_partition(before);
     assert_eq!(run(&mut cluster, Some(target)), Ok(()), "{before}");
-    assert_eq!(cluster.shape(), begun, "{before}");
-    if begun != done {
-        let moving: Vec<i32> = cluster.image.reassignments().map(|(_, index, _)| index).collect();
-        assert_eq!(moving, [0]);
+    assert_eq!(cluster.partition_state(), started, "{before}");
+    if started != completed {
+        let reassigning: Vec<i32> =
+            cluster.image.reassignments().map(|(_, index, _)| index).collect();
+        assert_eq!(reassigning, [0]);
         cluster.catch_up();
-        assert_eq!(cluster.shape(), done, "{before}");
+        assert_eq!(cluster.partition_state(), completed, "{before}");
     }
     assert_eq!(cluster.image.reassignments().count(), 0);
 }
 
 #[test]
-fn replicas_move_and_their_number_changes() {
+fn reassignment_moves_replicas_and_changes_their_number() {
     check("1/1,2,3/1,2,3", &[4, 5, 6], "1/4,5,6,1,2,3/1,2,3//4,5,6/1,2,3", "4/4,5,6/4,5,6");
     check("1/1,2,3/1,2,3", &[2, 3, 4], "1/2,3,4,1/1,2,3//4/1", "2/2,3,4/2,3,4");
     check("1/1/1", &[1, 2, 3], "1/1,2,3/1//2,3", "1/1,2,3/1,2,3");
@@ -38,7 +39,7 @@ fn replicas_move_and_their_number_changes() {
 }
 
 #[test]
-fn a_second_move_takes_up_the_first() {
+fn second_reassignment_replaces_the_first() {
     let first = "1/4,2,1/1,2//4/1";
     check(first, &[4, 5], "1/4,5,2,1/1,2//4,5/2,1", "4/4,5/4,5");
     check(first, &[1, 2], "1/1,2/1,2", "1/1,2/1,2");
@@ -47,8 +48,8 @@ fn a_second_move_takes_up_the_first() {
 }
 
 #[test]
-fn a_cancelled_move_leaves_the_replicas_of_before() {
-    for (before, cancelled, done) in [
+fn canceled_reassignment_restores_the_original_replicas() {
+    for (before, cancelled, completed) in [
         ("1/4,2,1/1,2//4/1", "1/2,1/1,2", "1/2,1/2,1"),
         // Who has come is in sync and may have led: it goes as others do that are moved away.
         ("1/4,5,2,1/1,2,4//4,5/1", "1/2,1,4,5/1,2,4//4,5/4,5", "1/2,1/2,1"),
@@ -56,43 +57,43 @@ fn a_cancelled_move_leaves_the_replicas_of_before() {
         // What is committed is on 1 and on 3, which goes when 2 has it.
         ("1/3,4,1,2/1,3//3,4/1,2", "1/1,2,3,4/1,3//3,4/3,4", "1/1,2/1,2"),
     ] {
-        let mut cluster = Cluster::of(5).with("min.insync.replicas", "2");
-        cluster.place(before);
+        let mut cluster = Cluster::with_brokers(5).with_setting("min.insync.replicas", "2");
+        cluster.set_partition(before);
         assert_eq!(run(&mut cluster, None), Ok(()));
-        assert_eq!(cluster.shape(), cancelled, "{before}");
+        assert_eq!(cluster.partition_state(), cancelled, "{before}");
         if cluster.image.reassignments().count() > 0 {
             assert_eq!(run(&mut cluster, None), Ok(()), "once more is nothing more");
-            assert_eq!(cluster.shape(), cancelled, "{before}");
+            assert_eq!(cluster.partition_state(), cancelled, "{before}");
         }
         cluster.catch_up();
-        assert_eq!(cluster.shape(), done, "{before}");
+        assert_eq!(cluster.partition_state(), completed, "{before}");
         assert_eq!(run(&mut cluster, None), Err(E::NotInProgress));
     }
 }
 
 #[test]
-fn what_cannot_be_is_refused() {
-    let mut cluster = Cluster::of(3);
-    cluster.place("1/1,2/1,2");
+fn invalid_reassignments_are_rejected() {
+    let mut cluster = Cluster::with_brokers(3);
+    cluster.set_partition("1/1,2/1,2");
     for bad in [&[][..], &[1, 1], &[1, 9]] {
-        assert!(matches!(run(&mut cluster, Some(bad)), Err(E::Assignment(_))), "{bad:?}");
+        assert!(matches!(run(&mut cluster, Some(bad)), Err(E::InvalidAssignment(_))), "{bad:?}");
     }
-    let asked = |topic: &str, index, replicas: &[i32]| Reassignment {
+    let request = |topic: &str, index, replicas: &[i32]| Reassignment {
         topic: topic.to_owned(),
         index,
         replicas: Some(replicas.to_vec()),
     };
-    let all = vec![
-        asked("no", 0, &[1]),
-        asked("t", 1, &[1]),
-        asked("t", 0, &[1]),
-        asked("t", 0, &[3, 1]),
+    let requests = vec![
+        request("no", 0, &[1]),
+        request("t", 1, &[1]),
+        request("t", 0, &[1]),
+        request("t", 0, &[3, 1]),
     ];
-    let reply = cluster.run(|c| c.alter_reassignments(all, false));
+    let reply = cluster.run(|c| c.alter_reassignments(requests, false));
     let results: Vec<Result<(), E>> = reply.into_iter().map(|(_, result)| result).collect();
-    let factor = E::ReplicationFactor { current: 2, found: 1 };
+    let factor_error = E::ReplicationFactor { current: 2, found: 1 };
     let expected =
-        [E::UnknownPartition, E::UnknownPartition, factor, E::Duplicate].map(Err::<(), E>);
+        [E::UnknownPartition, E::UnknownPartition, factor_error, E::Duplicate].map(Err::<(), E>);
     assert_eq!(results, expected);
     assert_eq!(cluster.image.partition("t", 0).unwrap().leader, Some(BrokerId(1)));
 }

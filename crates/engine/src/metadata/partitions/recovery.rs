@@ -11,11 +11,11 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use super::super::controller::{Controller, Decision};
-use super::super::features::{LEVEL_OF_RECOVERY, METADATA_VERSION, covers};
+use super::super::features::{LEVEL_UNCLEAN_RECOVERY, METADATA_VERSION, supports_level};
 use super::super::image::{Partition, Topic};
 use super::super::record::Record;
-use super::change::{Change, is_live};
-use super::elections::{ElectLeaderError, Election};
+use super::change::{PartitionChangeBuilder, is_live};
+use super::elections::{ElectLeaderError, ElectionType};
 use crate::ids::{BrokerId, LeaderEpoch, Offset, TopicId, TopicPartition};
 use crate::log::Epochs;
 
@@ -62,7 +62,7 @@ pub type LogReports = BTreeMap<(TopicId, i32), Vec<LogReport>>;
 
 /// The outcome of a comparison, for the administrator and the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Recovered {
+pub struct RecoveryOutcome {
     /// The elected replica.
     pub leader: BrokerId,
     /// Committed records from this offset on may be lost. `None` if the log is known to be complete.
@@ -71,7 +71,7 @@ pub struct Recovered {
     pub end_offsets: Vec<(BrokerId, Option<Offset>)>,
 }
 
-impl fmt::Display for Recovered {
+impl fmt::Display for RecoveryOutcome {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.truncated_at {
             Some(end) => write!(
@@ -90,7 +90,8 @@ impl fmt::Display for Recovered {
 }
 
 /// One result per partition. It has no details if a broker was too old to report its log.
-pub type UncleanElectionReply = Vec<((String, i32), Result<Option<Recovered>, ElectLeaderError>)>;
+pub type UncleanElectionReply =
+    Vec<((String, i32), Result<Option<RecoveryOutcome>, ElectLeaderError>)>;
 
 impl Controller<'_> {
     /// The replicas to ask for their logs: the live ones that can answer, if the partition has no leader.
@@ -110,8 +111,8 @@ impl Controller<'_> {
         &self,
         reports: &LogReports,
         is_expected: impl Fn((TopicId, i32), BrokerId) -> bool,
-    ) -> Decision<Vec<(TopicPartition, Recovered)>> {
-        let mut decision = Decision::nothing(Vec::new());
+    ) -> Decision<Vec<(TopicPartition, RecoveryOutcome)>> {
+        let mut decision = Decision::reply_only(Vec::new());
         for (&(topic_id, index), reports) in reports {
             let Some(topic) = self.image.topic_by_id(topic_id) else { continue };
             let Some(partition) = topic.partition(index).filter(|it| it.leader.is_none()) else {
@@ -121,15 +122,16 @@ impl Controller<'_> {
             let has_log = |id| current.get(&id).is_some_and(Option::is_some);
             // A second complete log guards against a damaged disk, and writes need that many replicas anyway.
             let has_enough = self.is_complete(topic, partition, has_log)
-                && current.values().flatten().count() >= partition.enough(self.min_isr(topic));
+                && current.values().flatten().count()
+                    >= partition.effective_min_isr(self.min_isr(topic));
             let is_awaited =
                 |id: &BrokerId| !current.contains_key(id) && is_expected((topic_id, index), *id);
             if self.has_required_log(topic, partition, has_log)
                 && (has_enough || !partition.replicas.iter().any(is_awaited))
-                && let Some((partition, recovered)) = self.elect_best(topic, index, &current)
+                && let Some((partition, outcome)) = self.elect_best(topic, index, &current)
             {
                 decision.records.push(Record::Partition { topic_id, index, partition });
-                decision.reply.push((TopicPartition::new(topic.name.clone(), index), recovered));
+                decision.reply.push((TopicPartition::new(topic.name.clone(), index), outcome));
             }
         }
         decision
@@ -143,23 +145,23 @@ impl Controller<'_> {
         validate_only: bool,
     ) -> Decision<UncleanElectionReply> {
         let is_all = partitions.is_none();
-        let mut asked = partitions.unwrap_or_else(|| self.every_partition());
-        asked.sort();
-        asked.dedup();
-        let mut decision = Decision::nothing(Vec::new());
-        for (name, index) in asked {
+        let mut requested = partitions.unwrap_or_else(|| self.all_partitions());
+        requested.sort();
+        requested.dedup();
+        let mut decision = Decision::reply_only(Vec::new());
+        for (name, index) in requested {
             let topic = self.image.topic(&name).ok_or(ElectLeaderError::UnknownPartition);
             let result = topic.and_then(|topic| {
                 let reports = reports.get(&(topic.id, index)).map_or(&[][..], Vec::as_slice);
-                let (partition, recovered) = self.elect_on_request(topic, index, reports)?;
+                let (partition, outcome) = self.elect_on_request(topic, index, reports)?;
                 decision.records.push(Record::Partition { topic_id: topic.id, index, partition });
-                Ok(recovered)
+                Ok(outcome)
             });
             if !(is_all && result == Err(ElectLeaderError::NotNeeded)) {
                 decision.reply.push(((name, index), result));
             }
         }
-        decision.unless(validate_only)
+        decision.unless_validate_only(validate_only)
     }
 
     fn elect_on_request(
@@ -167,19 +169,19 @@ impl Controller<'_> {
         topic: &Topic,
         index: i32,
         reports: &[LogReport],
-    ) -> Result<(Partition, Option<Recovered>), ElectLeaderError> {
+    ) -> Result<(Partition, Option<RecoveryOutcome>), ElectLeaderError> {
         let partition = topic.partition(index).ok_or(ElectLeaderError::UnknownPartition)?;
         let mut live = partition.replicas.iter().copied().filter(|id| is_live(self.image, *id));
         if partition.leader.is_some() || !live.clone().all(|id| self.reports_logs(id)) {
-            return Ok((self.elect_leader(Election::Unclean, topic, partition)?, None));
+            return Ok((self.elect_leader(ElectionType::Unclean, topic, partition)?, None));
         }
         let current = self.current_reports(partition, reports);
         if let Some(id) = live.find(|id| !current.contains_key(id)) {
             return Err(ElectLeaderError::LogNotReported { id });
         }
-        let (next, recovered) =
+        let (next, outcome) =
             self.elect_best(topic, index, &current).ok_or(ElectLeaderError::NoneAvailable)?;
-        Ok((next, Some(recovered)))
+        Ok((next, Some(outcome)))
     }
 
     fn elect_best(
@@ -187,19 +189,20 @@ impl Controller<'_> {
         topic: &Topic,
         index: i32,
         logs: &Logs<'_>,
-    ) -> Option<(Partition, Recovered)> {
+    ) -> Option<(Partition, RecoveryOutcome)> {
         let partition = topic.partition(index)?;
         let (leader, log) = best_log(partition, logs)?;
         let is_complete =
             self.is_complete(topic, partition, |id| logs.get(&id).is_some_and(Option::is_some));
         // A leader continues after the end of remote storage.
-        let end = topic.tiers.get(&index).map_or(log.end, |tier| tier.end.max(log.end));
+        let end =
+            topic.manifest_pointers.get(&index).map_or(log.end, |pointer| pointer.end.max(log.end));
         let truncated_at = (!is_complete).then_some(end);
-        let change = Change::of(self.image, partition, self.min_isr(topic));
-        let next = change.recovers(leader, truncated_at).decide()?;
+        let change = PartitionChangeBuilder::new(self.image, partition, self.min_isr(topic));
+        let next = change.elect_recovered(leader, truncated_at).build()?;
         let end_of = |id: &BrokerId| (*id, logs.get(id).copied().flatten().map(|log| log.end));
         let end_offsets = partition.replicas.iter().map(end_of).collect();
-        Some((next, Recovered { leader, truncated_at, end_offsets }))
+        Some((next, RecoveryOutcome { leader, truncated_at, end_offsets }))
     }
 
     /// Whether an available replica is known to have every committed record.
@@ -228,41 +231,46 @@ impl Controller<'_> {
     }
 
     fn reports_logs(&self, id: BrokerId) -> bool {
-        self.image
-            .broker(id)
-            .is_some_and(|it| covers(&it.features, METADATA_VERSION, LEVEL_OF_RECOVERY))
+        self.image.broker(id).is_some_and(|it| {
+            supports_level(&it.features, METADATA_VERSION, LEVEL_UNCLEAN_RECOVERY)
+        })
     }
 
     fn current_reports<'r>(&self, partition: &Partition, reports: &'r [LogReport]) -> Logs<'r> {
         let is_current = |report: &&LogReport| {
             report.leader_epoch == partition.leader_epoch
                 && partition.replicas.contains(&report.broker)
-                && self.registered(report.broker, report.broker_epoch).is_ok_and(|it| !it.fenced)
+                && self
+                    .registered_broker(report.broker, report.broker_epoch)
+                    .is_ok_and(|it| !it.fenced)
         };
         reports.iter().filter(is_current).map(|it| (it.broker, it.log.as_ref())).collect()
     }
 
     /// For a downgrade: what each partition would lose, and the record that discards it.
     pub(in crate::metadata) fn without_recovery_state(&self) -> Vec<(String, Record)> {
-        let mut all = Vec::new();
+        let mut state = Vec::new();
         for topic in self.image.topics() {
-            for (index, it) in
-                (0..).zip(&topic.partitions).filter(|(_, it)| it.has_recovery_state())
+            for (index, current) in
+                (0..).zip(&topic.partitions).filter(|(_, current)| current.has_recovery_state())
             {
                 let partition = Partition {
-                    partition_epoch: it.partition_epoch + 1,
+                    partition_epoch: current.partition_epoch + 1,
                     last_known_elr: Vec::new(),
                     truncations: Vec::new(),
-                    ..it.clone()
+                    ..current.clone()
                 };
-                let what = format!(
+                let description = format!(
                     "{}-{index} has state from an unclean shutdown, an unclean election or a restore",
                     topic.name
                 );
-                all.push((what, Record::Partition { topic_id: topic.id, index, partition }));
+                state.push((
+                    description,
+                    Record::Partition { topic_id: topic.id, index, partition },
+                ));
             }
         }
-        all
+        state
     }
 }
 
@@ -272,15 +280,15 @@ type Logs<'a> = BTreeMap<BrokerId, Option<&'a LogSummary>>;
 /// The log with the latest epoch and then the highest end offset. If members of the last known ELR have reported, it
 /// must continue the best of theirs. Ties go to such a member, and then to the preferred replica.
 fn best_log<'a>(partition: &Partition, logs: &Logs<'a>) -> Option<(BrokerId, &'a LogSummary)> {
-    let all = partition.replicas.iter().filter_map(|id| Some((*id, (*logs.get(id)?)?)));
+    let candidates = partition.replicas.iter().filter_map(|id| Some((*id, (*logs.get(id)?)?)));
     // A log that retention has emptied has no epoch, but is ahead of those that end before its start.
-    let deleted_below = all.clone().map(|(_, log)| log.start).max()?;
+    let deleted_below = candidates.clone().map(|(_, log)| log.start).max()?;
     let is_member = |id: &BrokerId| partition.last_known_elr.contains(id);
     let rank = |(id, log): &(BrokerId, &LogSummary)| {
         Reverse((log.end >= deleted_below, log.last_epoch(), log.end, is_member(id)))
     };
-    let base = all.clone().filter(|(id, _)| is_member(id)).min_by_key(rank);
-    all.filter(|(_, log)| base.is_none_or(|(_, base)| log.continues(base))).min_by_key(rank)
+    let base = candidates.clone().filter(|(id, _)| is_member(id)).min_by_key(rank);
+    candidates.filter(|(_, log)| base.is_none_or(|(_, base)| log.continues(base))).min_by_key(rank)
 }
 
 #[cfg(test)]

@@ -1,20 +1,21 @@
 //! Which log is elected when no live replica is in the ISR or ELR.
 
-use super::{ElectLeaderError, LogReport, LogReports, LogSummary, Recovered};
+use super::{ElectLeaderError, LogReport, LogReports, LogSummary, RecoveryOutcome};
 use crate::ids::{BrokerId, LeaderEpoch};
 use crate::log::Epochs;
-use crate::metadata::invariants_test::{Cluster, partition, registration};
+use crate::metadata::invariants_test::{Cluster, parse_partition, registration};
 use crate::metadata::{
-    FeatureUpdate, Image, METADATA_VERSION, Partition, PartitionChanges, Registration, UpdateType,
+    FeatureUpdate, Image, METADATA_VERSION, Partition, PartitionChangeCounts, Registration,
+    UpdateType,
 };
 
 /// A log with these `(epoch, start offset)` entries.
 fn log(epochs: &[(i32, i64)], end: i64) -> LogSummary {
-    let mut all = Epochs::default();
+    let mut cache = Epochs::default();
     for (epoch, start) in epochs {
-        all.assign(LeaderEpoch(*epoch), *start);
+        cache.assign(LeaderEpoch(*epoch), *start);
     }
-    LogSummary { start: epochs.first().map_or(end, |it| it.1), end, epochs: all }
+    LogSummary { start: epochs.first().map_or(end, |it| it.1), end, epochs: cache }
 }
 
 fn state(cluster: &Cluster) -> &Partition {
@@ -22,25 +23,25 @@ fn state(cluster: &Cluster) -> &Partition {
 }
 
 fn reports(cluster: &Cluster, logs: &[(i32, LogSummary)]) -> LogReports {
-    let each = logs.iter().map(|(id, log)| LogReport {
+    let log_reports = logs.iter().map(|(id, log)| LogReport {
         broker: BrokerId(*id),
         broker_epoch: cluster.image.broker(BrokerId(*id)).unwrap().epoch,
         leader_epoch: state(cluster).leader_epoch,
         log: Some(log.clone()),
     });
-    [((cluster.image.topic("t").unwrap().id, 0), each.collect())].into()
+    [((cluster.image.topic("t").unwrap().id, 0), log_reports.collect())].into()
 }
 
 fn elect(
     cluster: &mut Cluster,
     reports: &LogReports,
-) -> Result<Option<Recovered>, ElectLeaderError> {
+) -> Result<Option<RecoveryOutcome>, ElectLeaderError> {
     cluster.run(|c| c.elect_unclean(None, reports, false)).remove(0).1
 }
 
 /// Runs the automatic election, and returns how many unclean ones it counted.
 fn recover(cluster: &mut Cluster, logs: &[(i32, LogSummary)], is_expected: bool) -> u64 {
-    let (reports, mut changes) = (reports(cluster, logs), PartitionChanges::default());
+    let (reports, mut changes) = (reports(cluster, logs), PartitionChangeCounts::default());
     cluster.run(|c| {
         let decision = c.recover(&reports, |_, _| is_expected);
         changes.count(&decision.records, c.image);
@@ -50,18 +51,18 @@ fn recover(cluster: &mut Cluster, logs: &[(i32, LogSummary)], is_expected: bool)
 }
 
 /// All three brokers lose power, and `back` start again.
-fn after_power_loss(durability: &str, back: &[i32]) -> Cluster {
-    let mut cluster = Cluster::of(3);
+fn after_power_loss(durability: &str, restarted: &[i32]) -> Cluster {
+    let mut cluster = Cluster::with_brokers(3);
     let settings = [("klamm.durability", durability), ("min.insync.replicas", "2")];
     let settings = settings.map(|(key, value)| (key.to_owned(), value.to_owned()));
     cluster.settings = config::Settings::resolve(settings.into()).unwrap();
-    cluster.place("1/1,2,3/1,2,3");
-    for id in back {
+    cluster.set_partition("1/1,2,3/1,2,3");
+    for id in restarted {
         cluster.run(|c| c.register_broker(registration(*id, 2))).unwrap();
     }
     for id in 1..=3 {
-        if back.contains(&id) {
-            cluster.beat(id);
+        if restarted.contains(&id) {
+            cluster.heartbeat(id);
         } else {
             cluster.run(|c| c.fence_broker(BrokerId(id), id.into(), true)).unwrap();
         }
@@ -80,26 +81,26 @@ fn a_requested_election_takes_the_latest_epoch_and_then_the_longest_log() {
         // Retention has emptied the second log.
         (log(&[(0, 0)], 10), log(&[], 500), 2, 500),
     ] {
-        let mut cluster = Cluster::of(3);
-        cluster.place("-/1,2,3/3");
+        let mut cluster = Cluster::with_brokers(3);
+        cluster.set_partition("-/1,2,3/3");
         let reports = reports(&cluster, &[(1, first), (2, second)]);
         let preview = cluster.run(|c| c.elect_unclean(None, &reports, true)).remove(0).1;
-        assert_eq!(cluster.shape(), "-/1,2,3/3");
+        assert_eq!(cluster.partition_state(), "-/1,2,3/3");
         assert_eq!(elect(&mut cluster, &reports), preview);
-        assert_eq!(cluster.shape(), format!("{leader}/1,2,3/{leader}"));
+        assert_eq!(cluster.partition_state(), format!("{leader}/1,2,3/{leader}"));
         assert_eq!(state(&cluster).truncated_since(None), Some(end));
     }
 }
 
 #[test]
 fn a_requested_election_needs_a_current_report_from_every_live_replica() {
-    let spoil: [fn(&mut Vec<LogReport>); 3] =
+    let invalidate: [fn(&mut Vec<LogReport>); 3] =
         [|it| drop(it.pop()), |it| it[1].broker_epoch -= 1, |it| it[1].leader_epoch.0 -= 1];
-    for spoil in spoil {
-        let mut cluster = Cluster::of(3);
-        cluster.place("-/1,2,3/3");
+    for invalidate in invalidate {
+        let mut cluster = Cluster::with_brokers(3);
+        cluster.set_partition("-/1,2,3/3");
         let mut reports = reports(&cluster, &[(1, log(&[], 0)), (2, log(&[(0, 0)], 9))]);
-        reports.values_mut().for_each(spoil);
+        reports.values_mut().for_each(invalidate);
         let missing = ElectLeaderError::LogNotReported { id: BrokerId(2) };
         assert_eq!(elect(&mut cluster, &reports), Err(missing));
     }
@@ -107,14 +108,14 @@ fn a_requested_election_needs_a_current_report_from_every_live_replica() {
 
 #[test]
 fn an_election_with_a_broker_of_an_older_version_follows_the_assignment() {
-    let mut cluster = Cluster::of(3).without_recovery();
+    let mut cluster = Cluster::with_brokers(3).without_recovery();
     let mut old = registration(2, 2);
     old.features[0].max = 4;
     cluster.run(|c| c.register_broker(old)).unwrap();
-    cluster.beat(2);
-    cluster.place("-/1,2,3/3");
+    cluster.heartbeat(2);
+    cluster.set_partition("-/1,2,3/3");
     assert_eq!(elect(&mut cluster, &LogReports::new()), Ok(None));
-    assert_eq!(cluster.shape(), "1/1,2,3/1");
+    assert_eq!(cluster.partition_state(), "1/1,2,3/1");
 }
 
 #[test]
@@ -126,7 +127,7 @@ fn after_a_power_loss_the_longest_log_leads() {
     recover(&mut cluster, &logs[1..], true);
     assert_eq!(state(&cluster).leader, None, "broker 1 is still starting");
     assert_eq!(recover(&mut cluster, &logs, true), 1);
-    assert_eq!(cluster.shape(), "1/1,2,3/1");
+    assert_eq!(cluster.partition_state(), "1/1,2,3/1");
     assert_eq!(state(&cluster).truncated_since(None), Some(200));
     assert_eq!(Image::from_records(&cluster.image.to_records()), cluster.image);
 }
@@ -137,7 +138,7 @@ fn a_later_epoch_that_was_never_committed_does_not_win_over_the_last_isr() {
     let committed = log(&[(1, 0)], 6);
     let logs = [(1, log(&[(1, 0), (2, 5)], 9)), (2, committed.clone()), (3, committed)];
     recover(&mut cluster, &logs, true);
-    assert_eq!(cluster.shape(), "2/1,2,3/2");
+    assert_eq!(cluster.partition_state(), "2/1,2,3/2");
 }
 
 #[test]
@@ -145,23 +146,23 @@ fn with_fsync_two_of_three_brokers_elect_a_leader_without_loss() {
     let logs = [(1, log(&[(0, 0)], 200)), (2, log(&[(0, 0)], 200))];
     let mut cluster = after_power_loss("fsync", &[1, 2]);
     assert_eq!(recover(&mut cluster, &logs, true), 0);
-    assert_eq!(cluster.shape(), "2/1,2,3/2/3");
+    assert_eq!(cluster.partition_state(), "2/1,2,3/2/3");
     assert_eq!(state(&cluster).truncations, []);
 
     let mut cluster = after_power_loss("replicated", &[1, 2]);
     recover(&mut cluster, &logs, false);
-    assert_eq!(cluster.shape(), "-/1,2,3/3", "broker 3 may have more");
+    assert_eq!(cluster.partition_state(), "-/1,2,3/3", "broker 3 may have more");
 }
 
 #[test]
 fn a_single_replica_with_a_new_disk_records_that_offsets_are_reused() {
-    let mut cluster = Cluster::of(1);
-    cluster.place("1/1/1");
+    let mut cluster = Cluster::with_brokers(1);
+    cluster.set_partition("1/1/1");
     let new_disk = Registration { directory: wire::Uuid([99; 16]), ..registration(1, 2) };
     cluster.run(|c| c.register_broker(new_disk)).unwrap();
-    cluster.beat(1);
+    cluster.heartbeat(1);
     assert_eq!(recover(&mut cluster, &[(1, log(&[], 0))], true), 1);
-    assert_eq!(cluster.shape(), "1/1/1");
+    assert_eq!(cluster.partition_state(), "1/1/1");
     assert_eq!(state(&cluster).truncated_since(None), Some(0));
 }
 
@@ -170,7 +171,7 @@ fn a_lost_disk_of_the_last_isr_member_needs_an_administrator() {
     let mut cluster = after_power_loss("replicated", &[1, 2]);
     let new_disk = Registration { directory: wire::Uuid([99; 16]), ..registration(3, 2) };
     cluster.run(|c| c.register_broker(new_disk)).unwrap();
-    cluster.beat(3);
+    cluster.heartbeat(3);
     let logs = [(1, log(&[(0, 0)], 5)), (2, log(&[(0, 0)], 5)), (3, log(&[], 0))];
     recover(&mut cluster, &logs, false);
     assert_eq!(state(&cluster).leader, None);
@@ -178,14 +179,14 @@ fn a_lost_disk_of_the_last_isr_member_needs_an_administrator() {
 
 #[test]
 fn merged_truncations_never_report_a_higher_offset() {
-    let (mut it, mut history) = (partition("1/1/1"), Vec::new());
+    let (mut it, mut history) = (parse_partition("1/1/1"), Vec::new());
     for end in [50, 20].into_iter().chain(30..50) {
         let before = it.truncation_epoch();
         it.leader_epoch.0 += 1;
         it.record_truncation(end);
         history.push((before, end));
-        for (at, (epoch, _)) in history.iter().enumerate() {
-            let lowest = history[at..].iter().map(|(_, end)| *end).min();
+        for (index, (epoch, _)) in history.iter().enumerate() {
+            let lowest = history[index..].iter().map(|(_, end)| *end).min();
             assert!(it.truncated_since(*epoch).is_some() && it.truncated_since(*epoch) <= lowest);
         }
         assert_eq!(it.truncated_since(before), Some(end));

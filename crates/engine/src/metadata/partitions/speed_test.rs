@@ -3,24 +3,24 @@
 use std::hint::black_box;
 use std::time::Duration;
 
-use super::{AlterPartition, Election};
+use super::{AlterPartition, ElectionType};
 use crate::ids::BrokerId;
-use crate::metadata::invariants_test::{Cluster, partition};
+use crate::metadata::invariants_test::{Cluster, parse_partition};
 use crate::metadata::{Controller, Heartbeat, HeartbeatReply, Record, Resource};
 
 const PARTITIONS_PER_TOPIC: i32 = 10;
 
 /// Three brokers of which 3 is about to stop, and so many topics: 1 is to lead all partitions, and 2 does.
 fn cluster(topics: u32) -> Cluster {
-    let mut cluster = Cluster::of(3);
-    cluster.stop(3);
+    let mut cluster = Cluster::with_brokers(3);
+    cluster.begin_shutdown(3);
     for number in 0..topics {
         let mut topic_id = wire::Uuid([0; 16]);
         topic_id.0[..4].copy_from_slice(&number.to_be_bytes());
         let name = format!("topic-{number}").into();
         cluster.image.apply(&Record::Topic { id: topic_id, name });
         for index in 0..PARTITIONS_PER_TOPIC {
-            let partition = partition("2/1,2,3/1,2");
+            let partition = parse_partition("2/1,2,3/1,2");
             cluster.image.apply(&Record::Partition { topic_id, index, partition });
         }
     }
@@ -29,21 +29,21 @@ fn cluster(topics: u32) -> Cluster {
 
 /// The shortest of some times: whatever else the machine does only adds to them.
 fn fastest(mut work: impl FnMut()) -> Duration {
-    let times = (0..3).map(|_| {
+    let durations = (0..3).map(|_| {
         #[expect(clippy::disallowed_methods, reason = "it is the speed that is tried")]
-        let began = std::time::Instant::now();
+        let started_at = std::time::Instant::now();
         work();
-        began.elapsed()
+        started_at.elapsed()
     });
-    times.min().unwrap()
+    durations.min().unwrap()
 }
 
 /// How long each decision about all partitions takes.
-fn times(topics: u32) -> [(&'static str, Duration); 4] {
+fn decision_times(topics: u32) -> [(&'static str, Duration); 4] {
     let cluster = cluster(topics);
     let controller = Controller { image: &cluster.image, settings: &cluster.settings };
     let count = cluster.image.partition_count();
-    let asked = cluster.image.topics().flat_map(|topic| {
+    let request = cluster.image.topics().flat_map(|topic| {
         (0..).zip(&topic.partitions).map(move |(index, partition)| AlterPartition {
             topic_id: topic.id,
             index,
@@ -52,13 +52,13 @@ fn times(topics: u32) -> [(&'static str, Duration); 4] {
             isr: vec![(BrokerId(2), -1)],
         })
     });
-    let asked: Vec<AlterPartition> = asked.collect();
+    let request: Vec<AlterPartition> = request.collect();
     let alter = || {
-        let decision = controller.alter_partitions(BrokerId(2), 2, asked.clone());
+        let decision = controller.alter_partitions(BrokerId(2), 2, request.clone());
         assert_eq!(decision.records.len(), count);
     };
     let elect = || {
-        let decision = controller.elect_leaders(Election::Preferred, None);
+        let decision = controller.elect_leaders(ElectionType::Preferred, None);
         assert_eq!(decision.records.len(), count);
     };
     let fence = || {
@@ -67,9 +67,9 @@ fn times(topics: u32) -> [(&'static str, Duration); 4] {
     };
     let stop = || {
         let (id, epoch, want_fence) = (BrokerId(3), 3, false);
-        let asked = Heartbeat { id, epoch, want_fence, want_shut_down: true, is_caught_up: true };
+        let request = Heartbeat { id, epoch, want_fence, want_shut_down: true, is_caught_up: true };
         let reply = HeartbeatReply { is_fenced: false, should_shut_down: true };
-        assert_eq!(controller.heartbeat(asked).reply, Ok(reply));
+        assert_eq!(controller.heartbeat(request).reply, Ok(reply));
     };
     [
         ("in-sync replicas", fastest(alter)),
@@ -81,31 +81,31 @@ fn times(topics: u32) -> [(&'static str, Duration); 4] {
 
 #[test]
 fn decisions_cover_all_partitions_and_scale_linearly() {
-    let (few, many) = (times(1000), times(10_000));
+    let (small, large) = (decision_times(1000), decision_times(10_000));
     // `cargo xtask timings` checks the rest, on an idle machine.
     if std::env::var_os("CHECK_TIME_LIMITS").is_none() {
         return;
     }
     check_min_isr_is_faster_than_reading_all_settings();
-    for ((what, few), (_, many)) in few.into_iter().zip(many) {
+    for ((name, small), (_, large)) in small.into_iter().zip(large) {
         // Where each partition looked at all others it would be a hundred times.
-        assert!(many < few * 50, "{what}: {few:?}, then {many:?}");
+        assert!(large < small * 50, "{name}: {small:?}, then {large:?}");
     }
 }
 
 fn check_min_isr_is_faster_than_reading_all_settings() {
     let cluster = cluster(1000);
     let controller = Controller { image: &cluster.image, settings: &cluster.settings };
-    let one = fastest(|| {
+    let min_isr_only = fastest(|| {
         for topic in cluster.image.topics() {
             black_box(controller.min_isr(topic));
         }
     });
-    let all = fastest(|| {
+    let all_settings = fastest(|| {
         for topic in cluster.image.topics() {
             let overrides = cluster.image.config(&Resource::Topic(topic.name.clone()));
-            black_box(cluster.settings.topic_as_known(&overrides));
+            black_box(cluster.settings.topic_lenient(&overrides));
         }
     });
-    assert!(one * 3 < all, "{one:?}, and {all:?} for all");
+    assert!(min_isr_only * 3 < all_settings, "{min_isr_only:?}, and {all_settings:?} for all");
 }

@@ -3,16 +3,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use config::{ConfigError, Described, Properties};
+use config::{ConfigDescription, ConfigError, Properties};
 
 use crate::ids::{BrokerId, TopicId};
 use crate::metadata::controller::{Controller, Decision};
 use crate::metadata::internal::is_internal;
-use crate::metadata::names::{TopicNameError, check_topic_name, flattened};
-use crate::metadata::placement::place;
+use crate::metadata::names::{TopicNameError, check_topic_name, metric_name};
+use crate::metadata::placement::assign_replicas;
 use crate::metadata::record::{Record, Resource};
 
-use super::{Allowance, PARTITIONS_MAX_PER_REQUEST, TooManyPartitions, count, rotation};
+use super::{
+    MAX_PARTITIONS_PER_REQUEST, PartitionBudget, TooManyPartitions, count_occurrences,
+    placement_start,
+};
 
 /// A topic to create.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -28,7 +31,7 @@ pub struct NewTopic {
     /// Its overrides.
     pub configs: Vec<(String, Option<String>)>,
     /// Two random numbers: the topic's id.
-    pub dice: [u64; 2],
+    pub random_bits: [u64; 2],
 }
 
 /// The replicas of one partition, as a client gives them.
@@ -50,7 +53,7 @@ pub struct CreatedTopic {
     /// How many replicas each.
     pub replication_factor: i16,
     /// All of its settings (v5+, KIP-525).
-    pub configs: Vec<Described>,
+    pub configs: Vec<ConfigDescription>,
 }
 
 /// Why a topic is not created.
@@ -61,19 +64,19 @@ pub enum CreateTopicError {
     Duplicate,
     /// INVALID_REQUEST.
     #[error("{0}")]
-    Request(&'static str),
+    InvalidRequest(&'static str),
     /// INVALID_TOPIC_EXCEPTION.
     #[error(transparent)]
     Name(#[from] TopicNameError),
     /// TOPIC_ALREADY_EXISTS.
     #[error("topic {name} already exists")]
-    Exists {
+    AlreadyExists {
         /// The name.
         name: String,
     },
     /// INVALID_PARTITIONS.
     #[error("the number of partitions must be at least 1, or -1 for the default; found {found}")]
-    Partitions {
+    InvalidPartitions {
         /// The number asked for.
         found: i32,
     },
@@ -90,7 +93,7 @@ pub enum CreateTopicError {
     },
     /// INVALID_REPLICA_ASSIGNMENT.
     #[error("{0}")]
-    Assignment(String),
+    InvalidAssignment(String),
     /// POLICY_VIOLATION.
     #[error(transparent)]
     TooManyPartitions(#[from] TooManyPartitions),
@@ -106,10 +109,10 @@ pub enum CreateTopicError {
 }
 
 /// What the topics of one CreateTopics must not repeat.
-struct Batch {
-    allowance: Allowance,
+struct RequestState {
+    budget: PartitionBudget,
     /// The names in this request, by the form in which it collides.
-    flattened: BTreeMap<String, String>,
+    metric_names: BTreeMap<String, String>,
     /// The same by their lower-case form, if the disk ignores case.
     lowercase: Option<BTreeMap<String, String>>,
     ids: BTreeSet<TopicId>,
@@ -134,18 +137,18 @@ impl Controller<'_> {
         validate_only: bool,
         ignores_case: bool,
     ) -> Decision<Vec<(String, Result<CreatedTopic, CreateTopicError>)>> {
-        let mut times = count(topics.iter().map(|topic| topic.name.clone()));
-        let mut batch = Batch {
-            allowance: Allowance::new(self),
-            flattened: BTreeMap::new(),
+        let mut occurrences = count_occurrences(topics.iter().map(|topic| topic.name.clone()));
+        let mut state = RequestState {
+            budget: PartitionBudget::new(self),
+            metric_names: BTreeMap::new(),
             lowercase: ignores_case.then(BTreeMap::new),
             ids: BTreeSet::new(),
         };
-        let mut decision = Decision::nothing(Vec::with_capacity(times.len()));
+        let mut decision = Decision::reply_only(Vec::with_capacity(occurrences.len()));
         for topic in topics {
-            let result = match times.remove(&topic.name) {
+            let result = match occurrences.remove(&topic.name) {
                 None => continue,
-                Some(1) => self.create_topic(&topic, &mut batch).map(|(records, created)| {
+                Some(1) => self.create_topic(&topic, &mut state).map(|(records, created)| {
                     decision.records.extend(records);
                     created
                 }),
@@ -153,34 +156,34 @@ impl Controller<'_> {
             };
             decision.reply.push((topic.name, result));
         }
-        decision.unless(validate_only)
+        decision.unless_validate_only(validate_only)
     }
 
     fn create_topic(
         &self,
         topic: &NewTopic,
-        batch: &mut Batch,
+        state: &mut RequestState,
     ) -> Result<(Vec<Record>, CreatedTopic), CreateTopicError> {
         if self.awaits_restore() {
-            let why =
+            let reason =
                 "the cluster is waiting to restore its topics from the bucket; try again soon";
-            return Err(CreateTopicError::Request(why));
+            return Err(CreateTopicError::InvalidRequest(reason));
         }
-        if self.image.is_copy() && !is_internal(&topic.name) {
-            let why = "cannot create topics in a cluster that is a read-only copy";
-            return Err(CreateTopicError::Request(why));
+        if self.image.is_read_only_copy() && !is_internal(&topic.name) {
+            let reason = "cannot create topics in a cluster that is a read-only copy";
+            return Err(CreateTopicError::InvalidRequest(reason));
         }
-        self.check_new_name(&topic.name, batch)?;
+        self.check_new_name(&topic.name, state)?;
         let overrides = overrides(&topic.configs)?;
         self.settings.validate_topic(&overrides)?;
-        let id = self.unused_id(topic.dice, batch);
+        let id = self.unused_id(topic.random_bits, state);
         let replicas = self.new_replicas(topic, id)?;
-        batch.allowance.take(replicas.len())?;
-        batch.ids.insert(id);
-        if let Some(names) = &mut batch.lowercase {
+        state.budget.reserve(replicas.len())?;
+        state.ids.insert(id);
+        if let Some(names) = &mut state.lowercase {
             names.insert(topic.name.to_ascii_lowercase(), topic.name.clone());
         }
-        batch.flattened.insert(flattened(&topic.name), topic.name.clone());
+        state.metric_names.insert(metric_name(&topic.name), topic.name.clone());
 
         let name: Arc<str> = topic.name.as_str().into();
         let created = CreatedTopic {
@@ -199,27 +202,34 @@ impl Controller<'_> {
         Ok((records, created))
     }
 
-    fn check_new_name(&self, name: &str, batch: &Batch) -> Result<(), CreateTopicError> {
+    fn check_new_name(&self, name: &str, state: &RequestState) -> Result<(), CreateTopicError> {
         if name == "__cluster_metadata" {
-            return Err(CreateTopicError::Request("the name __cluster_metadata is reserved"));
+            return Err(CreateTopicError::InvalidRequest(
+                "the name __cluster_metadata is reserved",
+            ));
         }
         check_topic_name(name)?;
         if self.image.topic(name).is_some() {
-            return Err(CreateTopicError::Exists { name: name.to_owned() });
+            return Err(CreateTopicError::AlreadyExists { name: name.to_owned() });
         }
         let existing = |is_same: &dyn Fn(&str) -> bool| {
             self.image.similar_names(name).find(|it| is_same(it)).map(str::to_owned)
         };
-        let same = batch.lowercase.as_ref().and_then(|all| {
-            all.get(&name.to_ascii_lowercase())
+        let case_collision = state.lowercase.as_ref().and_then(|names| {
+            names
+                .get(&name.to_ascii_lowercase())
                 .cloned()
                 .or_else(|| existing(&|it| it.eq_ignore_ascii_case(name)))
         });
-        if let Some(existing) = same.filter(|existing| existing != name) {
+        if let Some(existing) = case_collision.filter(|existing| existing != name) {
             return Err(TopicNameError::CaseCollision { name: name.to_owned(), existing }.into());
         }
-        let flat = flattened(name);
-        match batch.flattened.get(&flat).cloned().or_else(|| existing(&|it| flattened(it) == flat))
+        let normalized = metric_name(name);
+        match state
+            .metric_names
+            .get(&normalized)
+            .cloned()
+            .or_else(|| existing(&|it| metric_name(it) == normalized))
         {
             Some(existing) => Err(CreateTopicError::Name(TopicNameError::Collision {
                 name: name.to_owned(),
@@ -231,12 +241,12 @@ impl Controller<'_> {
 
     /// A version 4 id from two random numbers. Kafka's clients take an id that begins with `-` for an
     /// option.
-    fn unused_id(&self, dice: [u64; 2], batch: &Batch) -> TopicId {
-        let mut bits = (u128::from(dice[0]) << 64) | u128::from(dice[1]);
+    fn unused_id(&self, random_bits: [u64; 2], state: &RequestState) -> TopicId {
+        let mut bits = (u128::from(random_bits[0]) << 64) | u128::from(random_bits[1]);
         loop {
             bits = bits & !(0xf << 76) & !(0b11 << 62) | (0x4 << 76) | (0b10 << 62);
             let id = wire::Uuid(bits.to_be_bytes());
-            let is_taken = self.image.topic_by_id(id).is_some() || batch.ids.contains(&id);
+            let is_taken = self.image.topic_by_id(id).is_some() || state.ids.contains(&id);
             if !is_taken && !id.to_string().starts_with('-') {
                 return id;
             }
@@ -265,7 +275,7 @@ impl Controller<'_> {
         let partitions = usize::try_from(partitions)
             .ok()
             .filter(|partitions| *partitions > 0)
-            .ok_or(CreateTopicError::Partitions { found: partitions })?;
+            .ok_or(CreateTopicError::InvalidPartitions { found: partitions })?;
         let replicas = usize::try_from(replication_factor).unwrap_or(0);
         let candidates = self.candidates_for(replicas);
         if !(1..=candidates.len()).contains(&replicas) {
@@ -273,36 +283,40 @@ impl Controller<'_> {
             return Err(CreateTopicError::ReplicationFactor { found, brokers });
         }
         // Refused before it is planned: a plan takes memory.
-        if partitions > PARTITIONS_MAX_PER_REQUEST {
+        if partitions > MAX_PARTITIONS_PER_REQUEST {
             return Err(CreateTopicError::TooManyPartitions(TooManyPartitions {
                 found: partitions,
-                limit: PARTITIONS_MAX_PER_REQUEST,
+                limit: MAX_PARTITIONS_PER_REQUEST,
                 hint: "split them across several requests",
             }));
         }
-        Ok(place(&candidates, partitions, replicas, rotation(id)))
+        Ok(assign_replicas(&candidates, partitions, replicas, placement_start(id)))
     }
 
     fn assigned_replicas(&self, topic: &NewTopic) -> Result<Vec<Vec<BrokerId>>, CreateTopicError> {
         if topic.replication_factor != -1 || topic.partitions != -1 {
-            return Err(CreateTopicError::Request(
+            return Err(CreateTopicError::InvalidRequest(
                 "the number of partitions and the replication factor must be -1 when a replica \
                  assignment is given",
             ));
         }
-        let assignments: BTreeMap<i32, &[i32]> =
-            topic.assignments.iter().map(|one| (one.partition, &*one.brokers)).collect();
+        let assignments: BTreeMap<i32, &[i32]> = topic
+            .assignments
+            .iter()
+            .map(|assignment| (assignment.partition, &*assignment.brokers))
+            .collect();
         let is_complete = assignments.len() == topic.assignments.len()
             && assignments.keys().copied().eq((0..).take(assignments.len()));
         if !is_complete {
-            return Err(CreateTopicError::Assignment(
+            return Err(CreateTopicError::InvalidAssignment(
                 "the replica assignment must list every partition exactly once, starting at 0"
                     .to_owned(),
             ));
         }
         let replicas = topic.assignments[0].brokers.len();
-        let assigned = assignments.values().map(|brokers| self.assigned(brokers, replicas));
-        assigned.collect::<Result<_, _>>().map_err(CreateTopicError::Assignment)
+        let assigned =
+            assignments.values().map(|brokers| self.validate_assignment(brokers, replicas));
+        assigned.collect::<Result<_, _>>().map_err(CreateTopicError::InvalidAssignment)
     }
 }
 

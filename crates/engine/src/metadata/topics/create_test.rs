@@ -10,7 +10,7 @@ use crate::metadata::{
 };
 
 /// The topic's partitions as `leader:replicas`, divided by spaces.
-fn shape(cluster: &Cluster, topic: &str) -> String {
+fn format_assignment(cluster: &Cluster, topic: &str) -> String {
     let topic = cluster.image.topic(topic).expect("the topic exists");
     let partitions = topic.partitions.iter().map(|partition| {
         let replicas: Vec<String> = partition.replicas.iter().map(ToString::to_string).collect();
@@ -35,7 +35,7 @@ fn check(cluster: &mut Cluster, topics: Vec<NewTopic>, expected: &Expect) {
     expected.assert_eq(&create(cluster, topics).join("\n"));
 }
 
-fn assigned(name: &str, assignments: &[(i32, &[i32])]) -> NewTopic {
+fn with_assignment(name: &str, assignments: &[(i32, &[i32])]) -> NewTopic {
     let assignment = |(partition, brokers): &(i32, &[i32])| Assignment {
         partition: *partition,
         brokers: brokers.to_vec(),
@@ -46,14 +46,14 @@ fn assigned(name: &str, assignments: &[(i32, &[i32])]) -> NewTopic {
     }
 }
 
-fn configured(name: &str, key: &str, value: Option<&str>) -> NewTopic {
+fn with_config(name: &str, key: &str, value: Option<&str>) -> NewTopic {
     let configs = vec![(key.to_owned(), value.map(str::to_owned))];
     NewTopic { configs, ..new_topic(name, 1, 1) }
 }
 
 #[test]
-fn one_broker_creates_topics_with_defaults_and_without() {
-    let mut cluster = Cluster::of(1).with("num.partitions", "4");
+fn topics_are_created_with_default_and_explicit_counts() {
+    let mut cluster = Cluster::with_brokers(1).with_setting("num.partitions", "4");
     check(
         &mut cluster,
         vec![new_topic("defaults", -1, -1), new_topic("two", 2, 1)],
@@ -61,15 +61,15 @@ fn one_broker_creates_topics_with_defaults_and_without() {
         defaults: 4 × 1
         two: 2 × 1"#]],
     );
-    assert_eq!(shape(&cluster, "two"), "1:1 1:1");
+    assert_eq!(format_assignment(&cluster, "two"), "1:1 1:1");
     let id = cluster.image.topic("two").unwrap().id;
     assert_eq!(cluster.image.topic_by_id(id).unwrap().name.as_ref(), "two");
     assert_eq!(id.0[6] >> 4, 4, "a random UUID");
 }
 
 #[test]
-fn each_mistake_is_answered_for_its_topic_alone() {
-    let mut cluster = Cluster::of(2);
+fn each_invalid_topic_gets_its_own_error() {
+    let mut cluster = Cluster::with_brokers(2);
     cluster.create("exists", 1, 1);
     cluster.create("a.b", 1, 1);
     let topics = vec![
@@ -88,10 +88,10 @@ fn each_mistake_is_answered_for_its_topic_alone() {
         new_topic("no-replicas", 1, 0),
         new_topic("three-replicas", 1, 3),
         new_topic("huge", i32::MAX, 1),
-        configured("null", "retention.ms", None),
-        configured("unknown", "num.partitions", Some("1")),
-        configured("bad", "retention.ms", Some("-2")),
-        configured("list", "cleanup.policy", Some("compact, delete")),
+        with_config("null", "retention.ms", None),
+        with_config("unknown", "num.partitions", Some("1")),
+        with_config("bad", "retention.ms", Some("-2")),
+        with_config("list", "cleanup.policy", Some("compact, delete")),
     ];
     check(
         &mut cluster,
@@ -121,20 +121,20 @@ fn each_mistake_is_answered_for_its_topic_alone() {
 }
 
 #[test]
-fn assignments_are_followed_or_refused() {
-    let mut cluster = Cluster::of(3);
+fn explicit_assignments_are_applied_or_rejected() {
+    let mut cluster = Cluster::with_brokers(3);
     cluster.run(|controller| controller.register_broker(registration(9, 9))).unwrap();
     let topics = vec![
-        assigned("good", &[(1, &[3, 1]), (0, &[2, 3])]),
-        assigned("half-fenced", &[(0, &[9, 1])]),
-        assigned("fenced", &[(0, &[9])]),
-        assigned("gap", &[(0, &[1]), (2, &[1])]),
-        assigned("again", &[(0, &[1]), (0, &[2])]),
-        assigned("uneven", &[(0, &[1]), (1, &[1, 2])]),
-        assigned("empty", &[(0, &[])]),
-        assigned("same", &[(0, &[1, 1])]),
-        assigned("stranger", &[(0, &[1, 7])]),
-        NewTopic { partitions: 1, ..assigned("both", &[(0, &[1])]) },
+        with_assignment("good", &[(1, &[3, 1]), (0, &[2, 3])]),
+        with_assignment("half-fenced", &[(0, &[9, 1])]),
+        with_assignment("fenced", &[(0, &[9])]),
+        with_assignment("gap", &[(0, &[1]), (2, &[1])]),
+        with_assignment("again", &[(0, &[1]), (0, &[2])]),
+        with_assignment("uneven", &[(0, &[1]), (1, &[1, 2])]),
+        with_assignment("empty", &[(0, &[])]),
+        with_assignment("same", &[(0, &[1, 1])]),
+        with_assignment("stranger", &[(0, &[1, 7])]),
+        NewTopic { partitions: 1, ..with_assignment("both", &[(0, &[1])]) },
     ];
     check(
         &mut cluster,
@@ -151,13 +151,13 @@ fn assignments_are_followed_or_refused() {
         stranger: broker 7 is not registered
         both: the number of partitions and the replication factor must be -1 when a replica assignment is given"#]],
     );
-    assert_eq!(shape(&cluster, "good"), "2:2,3 3:3,1");
-    assert_eq!(shape(&cluster, "half-fenced"), "1:9,1");
+    assert_eq!(format_assignment(&cluster, "good"), "2:2,3 3:3,1");
+    assert_eq!(format_assignment(&cluster, "half-fenced"), "1:9,1");
 }
 
 #[test]
 fn partitions_are_limited_per_request_and_per_cluster() {
-    let mut cluster = Cluster::of(1).with("klamm.max.partitions", "25");
+    let mut cluster = Cluster::with_brokers(1).with_setting("klamm.max.partitions", "25");
     let topics = vec![new_topic("a", 20, 1), new_topic("b", 6, 1), new_topic("c", 5, 1)];
     check(
         &mut cluster,
@@ -167,7 +167,7 @@ fn partitions_are_limited_per_request_and_per_cluster() {
         b: 26 partitions exceed the limit of 25; hint: raise klamm.max.partitions
         c: 5 × 1"#]],
     );
-    let mut cluster = Cluster::of(1);
+    let mut cluster = Cluster::with_brokers(1);
     let topics = vec![new_topic("a", 9_000, 1), new_topic("b", 1_001, 1), new_topic("c", 1_000, 1)];
     check(
         &mut cluster,
@@ -180,22 +180,23 @@ fn partitions_are_limited_per_request_and_per_cluster() {
 }
 
 #[test]
-fn nothing_changes_when_a_request_only_validates() {
-    let mut cluster = Cluster::of(1);
+fn validate_only_changes_nothing() {
+    let mut cluster = Cluster::with_brokers(1);
     let topics = vec![new_topic("a", 3, 1)];
     let reply = cluster.run(|controller| controller.create_topics(topics, true));
     let created = reply[0].1.as_ref().unwrap();
     assert_eq!(created.partitions, 3);
-    assert!(created.configs.iter().any(|one| one.key == "retention.ms"));
+    assert!(created.configs.iter().any(|item| item.key == "retention.ms"));
     assert_eq!(cluster.image.topic_count(), 0);
 }
 
 #[test]
-fn ids_differ_even_if_the_dice_do_not() {
-    let mut cluster = Cluster::of(1);
-    for dice in [[0, 0], [u64::MAX, u64::MAX], [0xfb << 56, 0]] {
-        let same = |name: String| NewTopic { dice, ..new_topic(&name, 1, 1) };
-        let topics = (0..10).map(|at| same(format!("t{at}-{}", dice[0]))).collect();
+fn topic_ids_differ_even_with_the_same_random_bits() {
+    let mut cluster = Cluster::with_brokers(1);
+    for random_bits in [[0, 0], [u64::MAX, u64::MAX], [0xfb << 56, 0]] {
+        let with_same_bits = |name: String| NewTopic { random_bits, ..new_topic(&name, 1, 1) };
+        let topics =
+            (0..10).map(|index| with_same_bits(format!("t{index}-{}", random_bits[0]))).collect();
         let reply = cluster.run(|controller| controller.create_topics(topics, false));
         for (_, created) in reply {
             assert!(!created.unwrap().id.to_string().starts_with('-'));
@@ -205,8 +206,8 @@ fn ids_differ_even_if_the_dice_do_not() {
 }
 
 #[test]
-fn internal_topics_are_safe_and_fit_the_cluster() {
-    let mut cluster = Cluster::of(1);
+fn internal_topics_are_durable_and_capped_at_the_broker_count() {
+    let mut cluster = Cluster::with_brokers(1);
     for name in [CONSUMER_OFFSETS, TRANSACTION_STATE] {
         assert!(is_internal(name));
         let topic = new_internal_topic(name, &cluster.settings.broker, 1, [1, 2]);
@@ -227,30 +228,31 @@ fn internal_topics_are_safe_and_fit_the_cluster() {
 
 /// Every group would be looked for in another partition, where nobody has committed anything.
 #[test]
-fn an_internal_topic_never_grows() {
-    let mut cluster = Cluster::of(1);
+fn partitions_cannot_be_added_to_an_internal_topic() {
+    let mut cluster = Cluster::with_brokers(1);
     cluster.create(CONSUMER_OFFSETS, 2, 1);
     let topic = CONSUMER_OFFSETS.to_owned();
-    let asked = NewPartitions { topic, count: 3, assignments: None };
-    let reply = cluster.run(|controller| controller.create_partitions(vec![asked], false));
+    let request = NewPartitions { topic, count: 3, assignments: None };
+    let reply = cluster.run(|controller| controller.create_partitions(vec![request], false));
     assert_eq!(reply[0].1, Err(CreatePartitionsError::Internal));
     assert_eq!(cluster.image.topic(CONSUMER_OFFSETS).unwrap().partitions.len(), 2);
 }
 
 #[test]
-fn a_topic_grows_and_never_shrinks() {
-    let mut cluster = Cluster::of(2);
+fn partition_count_can_only_increase() {
+    let mut cluster = Cluster::with_brokers(2);
     cluster.create("t", 2, 1);
     cluster.create("wide", 1, 2);
     let broker = cluster.image.broker(BrokerId(2)).unwrap().clone();
     let before = cluster.image.topic("t").unwrap().partitions.clone();
-    let asked = |topic: &str, count, assignments: Option<&[&[i32]]>| NewPartitions {
+    let request = |topic: &str, count, assignments: Option<&[&[i32]]>| NewPartitions {
         topic: topic.to_owned(),
         count,
-        assignments: assignments.map(|all| all.iter().map(|one| one.to_vec()).collect()),
+        assignments: assignments
+            .map(|assignments| assignments.iter().map(|item| item.to_vec()).collect()),
     };
-    let mut check = |asked: Vec<NewPartitions>, expected: Expect| {
-        let reply = cluster.run(|controller| controller.create_partitions(asked, false));
+    let mut check = |request: Vec<NewPartitions>, expected: Expect| {
+        let reply = cluster.run(|controller| controller.create_partitions(request, false));
         let lines = reply.into_iter().map(|(name, result)| match result {
             Ok(()) => format!("{name}: ok"),
             Err(error) => format!("{name}: {error}"),
@@ -258,45 +260,45 @@ fn a_topic_grows_and_never_shrinks() {
         expected.assert_eq(&lines.collect::<Vec<_>>().join("\n"));
     };
     check(
-        vec![asked("t", 3, None), asked("no", 3, None)],
+        vec![request("t", 3, None), request("no", 3, None)],
         expect![[r#"
         t: ok
         no: topic no does not exist"#]],
     );
-    check(vec![asked("t", 4, Some(&[&[2]]))], expect!["t: ok"]);
+    check(vec![request("t", 4, Some(&[&[2]]))], expect!["t: ok"]);
     check(
-        vec![asked("t", 4, None)],
+        vec![request("t", 4, None)],
         expect![
             "t: the topic has 4 partitions and 4 were requested; the partition count can only be increased"
         ],
     );
     check(
-        vec![asked("t", 1, None)],
+        vec![request("t", 1, None)],
         expect![
             "t: the topic has 4 partitions and 1 were requested; the partition count can only be increased"
         ],
     );
     check(
-        vec![asked("t", -1, None)],
+        vec![request("t", -1, None)],
         expect![
             "t: the topic has 4 partitions and -1 were requested; the partition count can only be increased"
         ],
     );
     check(
-        vec![asked("t", 9, None), asked("t", 9, None)],
+        vec![request("t", 9, None), request("t", 9, None)],
         expect!["t: duplicate topic in the request"],
     );
     check(
-        vec![asked("t", 5, Some(&[&[1], &[1]]))],
+        vec![request("t", 5, Some(&[&[1], &[1]]))],
         expect!["t: the request adds 1 partitions, but the assignment lists 2"],
     );
     check(
-        vec![asked("t", 5, Some(&[&[1, 2]]))],
+        vec![request("t", 5, Some(&[&[1, 2]]))],
         expect!["t: every partition must have the same number of replicas, at least 1"],
     );
-    check(vec![asked("t", 5, Some(&[&[8]]))], expect!["t: broker 8 is not registered"]);
+    check(vec![request("t", 5, Some(&[&[8]]))], expect!["t: broker 8 is not registered"]);
     check(
-        vec![asked("t", 20_000, None)],
+        vec![request("t", 20_000, None)],
         expect![
             "t: 19996 partitions exceed the limit of 10000; hint: split them across several requests"
         ],
@@ -307,12 +309,12 @@ fn a_topic_grows_and_never_shrinks() {
     let fence =
         |epoch| move |c: crate::metadata::Controller<'_>| c.fence_broker(BrokerId(2), epoch, true);
     cluster.run(fence(broker.epoch)).unwrap();
-    let reply =
-        cluster.run(|controller| controller.create_partitions(vec![asked("wide", 2, None)], false));
+    let reply = cluster
+        .run(|controller| controller.create_partitions(vec![request("wide", 2, None)], false));
     assert_eq!(reply[0].1, Ok(()), "it may be back soon");
     cluster.run(|c| c.cordon_broker(BrokerId(2), broker.epoch, true)).unwrap();
-    let reply =
-        cluster.run(|controller| controller.create_partitions(vec![asked("wide", 3, None)], false));
+    let reply = cluster
+        .run(|controller| controller.create_partitions(vec![request("wide", 3, None)], false));
     assert_eq!(
         reply[0].1.as_ref().unwrap_err().to_string(),
         "cannot reach replication factor 2: 1 broker(s) can accept new replicas"
@@ -321,9 +323,9 @@ fn a_topic_grows_and_never_shrinks() {
 
 /// Else none could be created while three brokers are restarted one after the other.
 #[test]
-fn a_topic_gets_all_its_replicas_while_a_broker_is_away() {
-    let mut cluster = Cluster::of(3);
-    cluster.stop(3);
+fn topic_gets_all_its_replicas_while_a_broker_is_offline() {
+    let mut cluster = Cluster::with_brokers(3);
+    cluster.begin_shutdown(3);
     cluster.create("stopping", 3, 3);
     cluster.run(|c| c.fence_broker(BrokerId(3), 3, true)).unwrap();
     cluster.create("away", 3, 3);
@@ -335,40 +337,43 @@ fn a_topic_gets_all_its_replicas_while_a_broker_is_away() {
         }
     }
     cluster.create("one", 4, 1);
-    let one = cluster.image.topic("one").unwrap();
-    assert!(one.partitions.iter().all(|it| it.replicas != [BrokerId(3)]), "others are there");
+    let unreplicated = cluster.image.topic("one").unwrap();
+    assert!(
+        unreplicated.partitions.iter().all(|it| it.replicas != [BrokerId(3)]),
+        "others are there"
+    );
     for id in 1..=2 {
         cluster.run(|c| c.fence_broker(BrokerId(id), i64::from(id), true)).unwrap();
     }
-    let refused = create(&mut cluster, vec![new_topic("nobody-leads", 1, 3)]);
-    assert!(refused[0].contains("0 broker(s) can accept"), "{refused:?}");
+    let results = create(&mut cluster, vec![new_topic("nobody-leads", 1, 3)]);
+    assert!(results[0].contains("0 broker(s) can accept"), "{results:?}");
 }
 
 #[test]
-fn new_partitions_have_no_more_replicas_because_the_others_are_moved() {
-    let mut cluster = Cluster::of(3);
-    cluster.place("1/3,2,1/1,2//3/1");
-    let asked = NewPartitions { topic: "t".to_owned(), count: 2, assignments: None };
-    let reply = cluster.run(|controller| controller.create_partitions(vec![asked], false));
+fn reassignment_does_not_raise_the_replica_count_of_new_partitions() {
+    let mut cluster = Cluster::with_brokers(3);
+    cluster.set_partition("1/3,2,1/1,2//3/1");
+    let request = NewPartitions { topic: "t".to_owned(), count: 2, assignments: None };
+    let reply = cluster.run(|controller| controller.create_partitions(vec![request], false));
     assert!(reply[0].1.is_ok(), "{reply:?}");
     assert_eq!(cluster.image.partition("t", 1).unwrap().replicas.len(), 2);
 }
 
 #[test]
-fn deleting_takes_partitions_and_settings_along() {
-    let mut cluster = Cluster::of(1);
+fn deleting_a_topic_removes_its_partitions_and_settings() {
+    let mut cluster = Cluster::with_brokers(1);
     cluster.create("a", 3, 1);
     cluster.create("b", 1, 1);
-    create(&mut cluster, vec![configured("c", "retention.ms", Some("5"))]);
+    create(&mut cluster, vec![with_config("c", "retention.ms", Some("5"))]);
     let id = cluster.image.topic("a").unwrap().id;
     let b = cluster.image.topic("b").unwrap().id;
     let name = |name: &str| TopicRef::Name(name.to_owned());
     let mut delete = |topics: Vec<TopicRef>| {
         let reply = cluster.run(|controller| controller.delete_topics(topics));
-        let line = |one: crate::metadata::DeletedTopic| {
-            let name = one.name.unwrap_or_else(|| "?".into());
-            let result = one.result.map_or_else(|error| error.to_string(), |()| "ok".to_owned());
-            format!("{name} {}: {result}", one.id.is_zero())
+        let line = |item: crate::metadata::DeletedTopic| {
+            let name = item.name.unwrap_or_else(|| "?".into());
+            let result = item.result.map_or_else(|error| error.to_string(), |()| "ok".to_owned());
+            format!("{name} {}: {result}", item.id.is_zero())
         };
         reply.into_iter().map(line).collect::<Vec<_>>()
     };
@@ -386,33 +391,33 @@ fn deleting_takes_partitions_and_settings_along() {
     assert!(cluster.image.config(&Resource::Topic("c".into())).is_empty());
     assert!(cluster.image.topic_by_id(id).is_none());
 
-    let mut cluster = cluster.with("delete.topic.enable", "false");
+    let mut cluster = cluster.with_setting("delete.topic.enable", "false");
     let reply = cluster.run(|controller| controller.delete_topics(vec![name("b")]));
     assert!(reply[0].result.is_err());
     assert_eq!(cluster.image.topic_count(), 1);
 }
 
 #[test]
-fn a_recreated_topic_has_another_id() {
-    let mut cluster = Cluster::of(1);
+fn recreated_topic_has_a_new_id() {
+    let mut cluster = Cluster::with_brokers(1);
     cluster.create("a", 2, 1);
     let before = cluster.image.clone();
     let old = before.topic("a").unwrap().id;
     cluster.run(|controller| controller.delete_topics(vec![TopicRef::Id(old)]));
-    let topic = NewTopic { dice: [99, 98], ..new_topic("a", 1, 1) };
+    let topic = NewTopic { random_bits: [99, 98], ..new_topic("a", 1, 1) };
     create(&mut cluster, vec![topic]);
     let new = cluster.image.topic("a").unwrap().id;
     assert_ne!(old, new);
     let changes = cluster.image.changed_topics(&before);
     assert!(matches!(&changes[..], [
-        crate::metadata::TopicChange::Removed(gone),
+        crate::metadata::TopicChange::Removed(removed),
         crate::metadata::TopicChange::Set(set),
-    ] if gone.id == old && set.id == new));
+    ] if removed.id == old && set.id == new));
 }
 
 #[test]
-fn a_claim_is_compared_and_set() {
-    let mut cluster = Cluster::of(1);
+fn claim_is_a_compare_and_set() {
+    let mut cluster = Cluster::with_brokers(1);
     cluster.create("a", 1, 1);
     let topic = TopicRef::Name("a".to_owned());
     let mut claim = |expected: Option<&str>, owner: Option<&str>| {

@@ -6,7 +6,7 @@ use crate::ids::TopicId;
 use crate::metadata::controller::{Controller, Decision};
 use crate::metadata::record::Record;
 
-use super::{TopicRef, count};
+use super::{TopicRef, count_occurrences};
 
 /// The outcome for one topic of DeleteTopics.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -54,28 +54,30 @@ impl Controller<'_> {
     /// Deletes topics with their partitions and settings. One result per topic of the request, in its
     /// order.
     pub fn delete_topics(&self, topics: Vec<TopicRef>) -> Decision<Vec<DeletedTopic>> {
-        let known = topics.iter().filter_map(|topic| self.find_topic(topic));
-        let times = count(known.map(|topic| topic.id));
-        let mut decision = Decision::nothing(Vec::with_capacity(topics.len()));
-        for asked in topics {
-            let found = self.find_topic(&asked);
-            let result = match (found, &asked) {
+        let existing = topics.iter().filter_map(|topic| self.find_topic(topic));
+        let occurrences = count_occurrences(existing.map(|topic| topic.id));
+        let mut decision = Decision::reply_only(Vec::with_capacity(topics.len()));
+        for requested in topics {
+            let found = self.find_topic(&requested);
+            let result = match (found, &requested) {
                 (None, TopicRef::Name(_)) => Err(DeleteTopicError::UnknownName),
                 (None, TopicRef::Id(_)) => Err(DeleteTopicError::UnknownId),
-                (Some(topic), _) if times[&topic.id] > 1 => Err(DeleteTopicError::Duplicate),
+                (Some(topic), _) if occurrences[&topic.id] > 1 => Err(DeleteTopicError::Duplicate),
                 (Some(_), _) if !self.settings.broker.delete_topic_enable => {
                     Err(DeleteTopicError::Disabled)
                 }
                 (Some(topic), _) => {
                     decision.records.push(Record::RemoveTopic { id: topic.id });
-                    if !topic.tiers.is_empty() {
-                        let (topic_id, is_left) = (topic.id, true);
-                        decision.records.push(Record::Remnant { topic_id, is_left });
+                    if !topic.manifest_pointers.is_empty() {
+                        let (topic_id, is_pending) = (topic.id, true);
+                        decision
+                            .records
+                            .push(Record::PendingRemoteDeletion { topic_id, is_pending });
                     }
                     Ok(())
                 }
             };
-            let (name, id) = match (found, asked) {
+            let (name, id) = match (found, requested) {
                 (Some(topic), _) => (Some(topic.name.clone()), topic.id),
                 (None, TopicRef::Name(name)) => (Some(name.into()), TopicId::ZERO),
                 (None, TopicRef::Id(id)) => (None, id),
@@ -94,15 +96,15 @@ impl Controller<'_> {
         owner: Option<&str>,
     ) -> Decision<Result<(), ClaimTopicError>> {
         let Some(topic) = self.find_topic(topic) else {
-            return Decision::nothing(Err(ClaimTopicError::UnknownTopic));
+            return Decision::reply_only(Err(ClaimTopicError::UnknownTopic));
         };
-        let found = topic.owner.as_deref();
-        if found == owner {
-            return Decision::nothing(Ok(()));
+        let current_owner = topic.owner.as_deref();
+        if current_owner == owner {
+            return Decision::reply_only(Ok(()));
         }
-        if found != expected {
+        if current_owner != expected {
             let owner = topic.owner.clone();
-            return Decision::nothing(Err(ClaimTopicError::Claimed { owner }));
+            return Decision::reply_only(Err(ClaimTopicError::Claimed { owner }));
         }
         let record = Record::ClaimTopic { topic_id: topic.id, owner: owner.map(Arc::from) };
         Decision { records: vec![record], reply: Ok(()) }

@@ -3,8 +3,8 @@
 //! Here is what they share: limits, replicas, and how a request names a topic.
 
 mod create;
+mod create_partitions;
 mod delete;
-mod grow;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -13,16 +13,16 @@ use crate::ids::{BrokerId, LeaderEpoch, TopicId};
 
 use super::controller::Controller;
 use super::image::{Broker, Drain, Partition, Topic};
-use super::partitions::{is_active, may_take_over};
+use super::partitions::{accepts_leadership, is_active};
 use super::placement::Candidate;
 use super::record::Record;
 
 pub use create::{Assignment, CreateTopicError, CreatedTopic, NewTopic};
+pub use create_partitions::{CreatePartitionsError, NewPartitions};
 pub use delete::{ClaimTopicError, DeleteTopicError, DeletedTopic};
-pub use grow::{CreatePartitionsError, NewPartitions};
 
 /// How many partitions one request may create.
-pub const PARTITIONS_MAX_PER_REQUEST: usize = 10_000;
+pub const MAX_PARTITIONS_PER_REQUEST: usize = 10_000;
 
 /// A topic to delete or to claim.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -46,7 +46,7 @@ pub struct TooManyPartitions {
 }
 
 /// What one CreateTopics or CreatePartitions has used up so far.
-struct Allowance {
+struct PartitionBudget {
     /// Partitions of this request.
     in_request: usize,
     /// Partitions of the cluster, with those of this request.
@@ -54,7 +54,7 @@ struct Allowance {
     cluster_limit: usize,
 }
 
-impl Allowance {
+impl PartitionBudget {
     fn new(controller: &Controller<'_>) -> Self {
         let limit = controller.settings.broker.max_partitions;
         Self {
@@ -65,13 +65,13 @@ impl Allowance {
     }
 
     /// Takes `partitions` more, or says which limit they would exceed.
-    fn take(&mut self, partitions: usize) -> Result<(), TooManyPartitions> {
+    fn reserve(&mut self, partitions: usize) -> Result<(), TooManyPartitions> {
         let in_request = self.in_request.saturating_add(partitions);
         let in_cluster = self.in_cluster.saturating_add(partitions);
-        if in_request > PARTITIONS_MAX_PER_REQUEST {
+        if in_request > MAX_PARTITIONS_PER_REQUEST {
             return Err(TooManyPartitions {
                 found: in_request,
-                limit: PARTITIONS_MAX_PER_REQUEST,
+                limit: MAX_PARTITIONS_PER_REQUEST,
                 hint: "split them across several requests",
             });
         }
@@ -89,7 +89,7 @@ impl Allowance {
 
 impl Controller<'_> {
     /// Checks one partition's replicas as a client gave them.
-    pub(super) fn assigned(
+    pub(super) fn validate_assignment(
         &self,
         brokers: &[i32],
         replicas: usize,
@@ -123,7 +123,7 @@ impl Controller<'_> {
 
     /// The brokers that take new replicas now.
     pub(super) fn candidates(&self) -> Vec<Candidate> {
-        self.takers(true).collect()
+        self.assignable_brokers(true).collect()
     }
 
     /// The brokers that new partitions with so many replicas go to. Where too few are there, as while one of three is
@@ -133,19 +133,19 @@ impl Controller<'_> {
         // Somebody has to lead.
         if !candidates.is_empty() {
             let missing = replicas.saturating_sub(candidates.len());
-            candidates.extend(self.takers(false).take(missing));
+            candidates.extend(self.assignable_brokers(false).take(missing));
         }
         candidates
     }
 
     /// The brokers on which replicas may be placed: those that are there, or those that are not.
-    fn takers(&self, are_there: bool) -> impl Iterator<Item = Candidate> {
-        let takes = move |(id, broker): &(BrokerId, &Arc<Broker>)| {
-            let gives_away = self.image.drain(*id) == Some(Drain::All);
+    fn assignable_brokers(&self, active: bool) -> impl Iterator<Item = Candidate> {
+        let is_assignable = move |(id, broker): &(BrokerId, &Arc<Broker>)| {
+            let is_fully_drained = self.image.drain(*id) == Some(Drain::All);
             let may_hold = !broker.cordoned && !broker.is_controller_only;
-            is_active(self.image, *id) == are_there && may_hold && !gives_away
+            is_active(self.image, *id) == active && may_hold && !is_fully_drained
         };
-        let brokers = self.image.brokers().filter(takes);
+        let brokers = self.image.brokers().filter(is_assignable);
         brokers.map(|(id, broker)| Candidate { id, rack: broker.rack.clone() })
     }
 
@@ -160,7 +160,7 @@ impl Controller<'_> {
         let record = |(index, replicas): (i32, Vec<BrokerId>)| {
             let isr: Vec<BrokerId> =
                 replicas.iter().copied().filter(|id| is_active(self.image, *id)).collect();
-            let may_lead = |id: &&BrokerId| may_take_over(self.image, **id);
+            let may_lead = |id: &&BrokerId| accepts_leadership(self.image, **id);
             let leader = isr.iter().find(may_lead).or(isr.first()).copied();
             assert!(leader.is_some(), "a new partition has a live replica");
             let partition = Partition {
@@ -189,16 +189,16 @@ impl Controller<'_> {
 }
 
 /// How often each thing appears.
-pub(super) fn count<T: Ord>(things: impl Iterator<Item = T>) -> BTreeMap<T, usize> {
-    let mut times = BTreeMap::new();
-    for thing in things {
-        *times.entry(thing).or_default() += 1;
+pub(super) fn count_occurrences<T: Ord>(items: impl Iterator<Item = T>) -> BTreeMap<T, usize> {
+    let mut counts = BTreeMap::new();
+    for item in items {
+        *counts.entry(item).or_default() += 1;
     }
-    times
+    counts
 }
 
 /// Where a topic's round robin begins.
-pub(super) fn rotation(id: TopicId) -> u64 {
+pub(super) fn placement_start(id: TopicId) -> u64 {
     let [.., a, b, c, d] = id.0;
     u64::from(u32::from_be_bytes([a, b, c, d]))
 }

@@ -9,8 +9,8 @@ type Heartbeat = ConsumerGroupHeartbeatRequest;
 /// `a` owns all partitions, and `b` has just joined.
 fn pair() -> (Coordinator, Heartbeat, Heartbeat) {
     let (mut c, mut a, mut b) = (Coordinator::new(""), member("a"), member("b"));
-    assert_eq!(c.beat(&mut a), Ok(vec![0, 1, 2, 3]));
-    assert_eq!(c.beat(&mut b), Ok(vec![]));
+    assert_eq!(c.heartbeat(&mut a), Ok(vec![0, 1, 2, 3]));
+    assert_eq!(c.heartbeat(&mut b), Ok(vec![]));
     (c, a, b)
 }
 
@@ -24,12 +24,12 @@ fn a_partition_moves_only_after_its_revocation_across_any_restart() {
             if restarts >> step & 1 == 1 {
                 c.restart();
             }
-            assert_eq!(c.beat(&mut members[step % 2]), Ok(expected));
+            assert_eq!(c.heartbeat(&mut members[step % 2]), Ok(expected));
         }
-        c.beat(&mut members[0]).unwrap();
+        c.heartbeat(&mut members[0]).unwrap();
         let written = c.log.len();
         c.restart();
-        c.beat(&mut members[1]).unwrap();
+        c.heartbeat(&mut members[1]).unwrap();
         assert_eq!((c.summary(), c.log.len()), ("consumer Stable 2".into(), written));
     }
 }
@@ -38,16 +38,16 @@ fn a_partition_moves_only_after_its_revocation_across_any_restart() {
 fn an_old_epoch_is_valid_only_for_partitions_that_the_member_kept() {
     let (mut c, mut a, _) = pair();
     let mut zombie = a.clone();
-    c.beat(&mut a).unwrap();
+    c.heartbeat(&mut a).unwrap();
     assert_eq!(c.commit("a", a.member_epoch, 3), None);
-    c.beat(&mut a.clone()).unwrap();
-    assert_eq!(c.beat(&mut partial(&a)), Ok(vec![0, 1]));
+    c.heartbeat(&mut a.clone()).unwrap();
+    assert_eq!(c.heartbeat(&mut partial(&a)), Ok(vec![0, 1]));
     c.restart();
     assert_eq!(c.commit("a", a.member_epoch, 0), None);
     assert_eq!(c.commit("a", a.member_epoch, 3), Some(StaleMemberEpoch));
     assert_eq!(c.groups.check_offset_fetch("g", "a", a.member_epoch), Err(StaleMemberEpoch));
-    assert_eq!(c.beat(&mut zombie), Err(FencedMemberEpoch));
-    assert_eq!(c.beat(&mut a), Ok(vec![0, 1]), "a retry after a lost response");
+    assert_eq!(c.heartbeat(&mut zombie), Err(FencedMemberEpoch));
+    assert_eq!(c.heartbeat(&mut a), Ok(vec![0, 1]), "a retry after a lost response");
 }
 
 #[test]
@@ -55,12 +55,12 @@ fn members_time_out_and_the_group_expires_after_its_offsets() {
     let (mut c, mut a, mut b) = pair();
     assert_eq!(c.commit("a", a.member_epoch, 0), None);
     for _ in 0..2 {
-        c.beat(&mut a.clone()).unwrap();
+        c.heartbeat(&mut a.clone()).unwrap();
         c.wait(5);
     }
-    assert_eq!(c.beat(&mut a), Err(UnknownMemberId), "it never revoked");
-    assert_eq!(c.beat(&mut b), Ok(vec![0, 1, 2, 3]));
-    assert_eq!(c.ask(Request::DeleteGroup("g".into())), Reply::DeleteGroup(Err(NonEmptyGroup)));
+    assert_eq!(c.heartbeat(&mut a), Err(UnknownMemberId), "it never revoked");
+    assert_eq!(c.heartbeat(&mut b), Ok(vec![0, 1, 2, 3]));
+    assert_eq!(c.send(Request::DeleteGroup("g".into())), Reply::DeleteGroup(Err(NonEmptyGroup)));
     for (seconds, expected) in
         [(44, "consumer Stable 1"), (1, "consumer Empty 0"), (604_799, "consumer Empty 0"), (1, "")]
     {
@@ -80,12 +80,12 @@ fn a_static_member_returns_without_a_rebalance() {
     let mut c = Coordinator::new("");
     let [mut old, mut new] =
         ["a", "b"].map(|id| Heartbeat { instance_id: Some("pod-0".into()), ..member(id) });
-    let owned = c.beat(&mut old);
-    assert_eq!(c.beat(&mut new), Err(UnreleasedInstanceId));
-    c.beat(&mut Heartbeat { member_epoch: -2, ..old.clone() }).unwrap();
+    let owned = c.heartbeat(&mut old);
+    assert_eq!(c.heartbeat(&mut new), Err(UnreleasedInstanceId));
+    c.heartbeat(&mut Heartbeat { member_epoch: -2, ..old.clone() }).unwrap();
     c.restart();
-    assert_eq!((c.beat(&mut new), new.member_epoch), (owned, old.member_epoch));
-    assert_eq!(c.beat(&mut old), Err(FencedInstanceId));
+    assert_eq!((c.heartbeat(&mut new), new.member_epoch), (owned, old.member_epoch));
+    assert_eq!(c.heartbeat(&mut old), Err(FencedInstanceId));
 }
 
 fn with_pattern(id: &str, pattern: &str) -> Heartbeat {
@@ -101,10 +101,10 @@ fn a_pattern_matches_whole_names_and_follows_topics_and_acls() {
     let (mut c, mut a) = (Coordinator::new(""), with_pattern("a", r"x|\Qu\E[\pN\s-.]?"));
     for (name, count, owned) in [("u", 1, 1), ("xu", 1, 1), ("u", 3, 3), ("u2", 2, 5)] {
         c.topic(name, count);
-        assert_eq!(c.beat(&mut a).unwrap().len(), owned);
+        assert_eq!(c.heartbeat(&mut a).unwrap().len(), owned);
     }
     c.apply(&Record::RemoveTopic { id: topic_id("u") });
-    assert_eq!(c.beat(&mut a), Ok(vec![0, 1]));
+    assert_eq!(c.heartbeat(&mut a), Ok(vec![0, 1]));
     c.restart();
     c.caller.principal = Some(Principal {
         name: "User:eve".into(),
@@ -112,16 +112,16 @@ fn a_pattern_matches_whole_names_and_follows_topics_and_acls() {
         address: [127, 0, 0, 1].into(),
         allow_by_default: false,
     });
-    assert_eq!(c.beat(&mut with_pattern("b", ".*")), Ok(vec![]));
+    assert_eq!(c.heartbeat(&mut with_pattern("b", ".*")), Ok(vec![]));
     c.caller.principal = None;
-    assert_eq!(c.beat(&mut a), Ok(vec![0, 1]));
+    assert_eq!(c.heartbeat(&mut a), Ok(vec![0, 1]));
 }
 
 #[test]
 fn an_expensive_pattern_is_matched_over_several_heartbeats() {
     let (mut c, mut a) = (Coordinator::new(""), with_pattern("a", "[0-9]+|(x{50}){50}"));
     (0..30).for_each(|index| c.topic(&format!("{index:0200}"), 1));
-    assert_eq!([(); 3].map(|()| c.beat(&mut a).unwrap().len()), [0, 0, 30]);
+    assert_eq!([(); 3].map(|()| c.heartbeat(&mut a).unwrap().len()), [0, 0, 30]);
 }
 
 #[test]
@@ -129,11 +129,11 @@ fn the_assignment_interval_delays_new_partitions_but_not_an_unsubscription() {
     let (mut c, mut a) =
         (Coordinator::new("group.consumer.assignment.interval.ms=1000"), member("a"));
     c.topic("u", 1);
-    c.beat(&mut a).unwrap();
+    c.heartbeat(&mut a).unwrap();
     a.subscribed_topic_names = Some(vec!["u".into()]);
-    assert_eq!((c.beat(&mut a), c.summary()), (Ok(vec![]), "consumer Assigning 1".into()));
+    assert_eq!((c.heartbeat(&mut a), c.summary()), (Ok(vec![]), "consumer Assigning 1".into()));
     c.wait(1);
-    assert_eq!(c.beat(&mut a), Ok(vec![0]));
+    assert_eq!(c.heartbeat(&mut a), Ok(vec![0]));
 }
 
 #[test]
@@ -155,14 +155,14 @@ fn a_reset_runs_once_and_fences_commits_from_before_it() {
             expected_generation: None,
             targets: vec![target],
         };
-        let Reply::Reset(result) = c.ask(Request::Reset(request)) else { unreachable!() };
+        let Reply::Reset(result) = c.send(Request::Reset(request)) else { unreachable!() };
         result.map(|it| it.already_done)
     };
     assert_eq!(reset(&mut c, ResetMode::Fail), Err(NonEmptyGroup));
     assert_eq!(reset(&mut c, ResetMode::Fence), Ok(false));
     c.restart();
-    assert_eq!(c.beat(&mut a), Err(UnknownMemberId));
-    c.beat(&mut member("a")).unwrap();
+    assert_eq!(c.heartbeat(&mut a), Err(UnknownMemberId));
+    c.heartbeat(&mut member("a")).unwrap();
     assert_eq!(c.commit("a", a.member_epoch, 0), Some(StaleMemberEpoch));
     assert_eq!(
         (reset(&mut c, ResetMode::Fence), c.summary()),
@@ -174,7 +174,7 @@ fn a_reset_runs_once_and_fences_commits_from_before_it() {
 fn invalid_heartbeats_and_exceeded_limits_change_nothing() {
     let mut c = Coordinator::new("group.consumer.max.size=32");
     for index in 0..32 {
-        c.beat(&mut with_pattern(&index.to_string(), &index.to_string())).unwrap();
+        c.heartbeat(&mut with_pattern(&index.to_string(), &index.to_string())).unwrap();
     }
     let written = c.log.len();
     let names = (0..40).map(|it| format!("{it:030000}").into()).collect();
@@ -192,20 +192,20 @@ fn invalid_heartbeats_and_exceeded_limits_change_nothing() {
         (Heartbeat { member_epoch: 99, ..member("0") }, FencedMemberEpoch),
         (Heartbeat { member_epoch: 1, group_id: "h".into(), ..member("0") }, UnknownMemberId),
     ] {
-        assert_eq!(c.beat(&mut request), Err(error));
+        assert_eq!(c.heartbeat(&mut request), Err(error));
     }
     c.caller.available_bytes = 0;
-    assert_eq!(c.beat(&mut member("0")), Err(CoordinatorNotAvailable));
+    assert_eq!(c.heartbeat(&mut member("0")), Err(CoordinatorNotAvailable));
     c.apply(&Record::Feature { name: GROUP_VERSION.into(), level: 0 });
-    assert_eq!(c.beat(&mut member("0")), Err(UnsupportedVersion));
+    assert_eq!(c.heartbeat(&mut member("0")), Err(UnsupportedVersion));
     assert_eq!((c.log.len(), c.groups.list().len()), (written, 1));
 }
 
 #[test]
-fn a_waiting_member_returns_after_the_owner_but_within_bounds() {
+fn heartbeat_interval_of_a_waiting_member_tracks_the_owner_within_bounds() {
     let (mut c, _, b) = pair();
     for expected in [5000, 4100, 3100, 2500, 2500] {
-        let reply = c.ask(Request::ConsumerHeartbeat(Box::new(b.clone()), c.caller.clone()));
+        let reply = c.send(Request::ConsumerHeartbeat(Box::new(b.clone()), c.caller.clone()));
         let Reply::ConsumerHeartbeat(Ok(response)) = reply else { panic!("{reply:?}") };
         assert_eq!(response.heartbeat_interval_ms, expected);
         c.wait(1);
@@ -221,28 +221,32 @@ fn an_assignment_is_repeated_until_it_is_confirmed() {
     let (mut c, a, b) = pair();
     for (member, expected) in [(a, vec![0, 1]), (b, vec![2, 3])] {
         // The first response is lost.
-        c.beat(&mut partial(&member)).unwrap();
+        c.heartbeat(&mut partial(&member)).unwrap();
         let mut member = partial(&member);
-        assert_eq!(c.beat(&mut member), Ok(expected));
-        c.beat(&mut member).unwrap();
-        assert_eq!(c.beat(&mut partial(&member)), Ok(vec![]), "the response has no assignment");
+        assert_eq!(c.heartbeat(&mut member), Ok(expected));
+        c.heartbeat(&mut member).unwrap();
+        assert_eq!(
+            c.heartbeat(&mut partial(&member)),
+            Ok(vec![]),
+            "the response has no assignment"
+        );
     }
 }
 
 #[test]
-fn full_memory_refuses_new_groups_and_then_new_offsets_but_nothing_that_exists() {
+fn full_memory_rejects_new_groups_then_new_offsets_but_allows_existing_ones() {
     let (mut c, mut a) = (Coordinator::new(""), member("a"));
     let usage = |used| RetainedMemory { used, limit: 100 };
     c.groups.set_retained_memory(usage(75));
-    assert_eq!(c.beat(&mut a), Err(CoordinatorNotAvailable));
+    assert_eq!(c.heartbeat(&mut a), Err(CoordinatorNotAvailable));
     assert_eq!(c.commit("", -1, 0), Some(CoordinatorNotAvailable));
     assert_eq!(c.groups.retained_bytes(), 0);
     c.groups.set_retained_memory(usage(74));
-    c.beat(&mut a).unwrap();
+    c.heartbeat(&mut a).unwrap();
     c.groups.set_retained_memory(usage(99));
     assert_eq!(c.commit("a", a.member_epoch, 0), None);
     c.groups.end_transaction(1, false);
-    c.groups.committed();
+    c.groups.mark_committed();
     let retained = c.groups.retained_bytes();
     c.restart();
     assert_eq!(c.groups.retained_bytes(), retained);
@@ -250,9 +254,9 @@ fn full_memory_refuses_new_groups_and_then_new_offsets_but_nothing_that_exists()
     c.groups.set_retained_memory(usage(120));
     assert_eq!(c.commit("a", a.member_epoch, 1), Some(CoordinatorNotAvailable));
     assert_eq!(c.commit("a", a.member_epoch, 0), None);
-    assert_eq!(c.beat(&mut member("b")), Ok(vec![]));
+    assert_eq!(c.heartbeat(&mut member("b")), Ok(vec![]));
     c.wait(3600);
-    assert_eq!(c.ask(Request::DeleteGroup("g".into())), Reply::DeleteGroup(Ok(())));
+    assert_eq!(c.send(Request::DeleteGroup("g".into())), Reply::DeleteGroup(Ok(())));
     c.groups.end_transaction(1, false);
     assert_eq!(c.groups.retained_bytes(), 0);
 }
@@ -261,7 +265,7 @@ fn full_memory_refuses_new_groups_and_then_new_offsets_but_nothing_that_exists()
 fn a_partition_is_described_with_its_owner_until_it_is_revoked() {
     let (mut c, mut a, _) = pair();
     for owned in [vec![0, 1, 2, 3], vec![0, 1]] {
-        assert_eq!(c.beat(&mut a), Ok(vec![0, 1]));
+        assert_eq!(c.heartbeat(&mut a), Ok(vec![0, 1]));
         let member = c.groups.describe_consumer_group("g").unwrap().members.remove(0);
         assert_eq!(member.assignment.topic_partitions[0].partitions, owned);
     }
@@ -270,7 +274,7 @@ fn a_partition_is_described_with_its_owner_until_it_is_revoked() {
 #[test]
 fn a_truncation_removes_the_members_once_and_lowers_their_offsets() {
     let (mut c, mut a) = (Coordinator::new(""), member("a"));
-    c.beat(&mut a).unwrap();
+    c.heartbeat(&mut a).unwrap();
     assert_eq!(c.commit("a", a.member_epoch, 0), None);
     let mut partition = c.image.partition("t", 0).unwrap().clone();
     partition.leader_epoch = LeaderEpoch(1);
@@ -279,11 +283,11 @@ fn a_truncation_removes_the_members_once_and_lowers_their_offsets() {
     c.apply(&Record::Partition { topic_id: topic_id("t"), index: 0, partition });
     // The members are also removed by a coordinator that took over meanwhile.
     c.restart();
-    assert_eq!(c.beat(&mut a), Err(UnknownMemberId));
+    assert_eq!(c.heartbeat(&mut a), Err(UnknownMemberId));
     let mut a = member("a");
-    c.beat(&mut a).unwrap();
+    c.heartbeat(&mut a).unwrap();
     c.restart();
-    assert_eq!(c.beat(&mut a), Ok(vec![0, 1, 2, 3]));
+    assert_eq!(c.heartbeat(&mut a), Ok(vec![0, 1, 2, 3]));
     assert_eq!(c.groups.progress()[0].positions[0].offset, 3);
 }
 

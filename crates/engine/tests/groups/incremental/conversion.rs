@@ -33,24 +33,29 @@ fn join_request(member: &MemberRef, owned: &[i32]) -> JoinRequest {
         protocols: vec![("cooperative-sticky".into(), encode(&subscription))],
         require_member_id: false,
         supports_skip_assignment: true,
-        fresh_id: 1,
-        room_bytes: usize::MAX,
+        random_id: 1,
+        available_bytes: usize::MAX,
     }
 }
 
 /// A cooperative classic member joins while it owns `owned`, and syncs. As the leader it assigns `lead` to itself.
-fn rejoin(c: &mut Coordinator, member: &mut MemberRef, owned: &[i32], lead: &[i32]) -> Vec<i32> {
+fn rejoin(
+    c: &mut Coordinator,
+    member: &mut MemberRef,
+    owned: &[i32],
+    self_assigned: &[i32],
+) -> Vec<i32> {
     let join = join_request(member, owned);
-    let Reply::Join(joined) = c.ask(Request::Join(join)) else { unreachable!() };
-    assert_eq!((joined.error, joined.leader.is_empty()), (None, lead.is_empty()));
+    let Reply::Join(joined) = c.send(Request::Join(join)) else { unreachable!() };
+    assert_eq!((joined.error, joined.leader.is_empty()), (None, self_assigned.is_empty()));
     *member = sender(&joined.member_id, joined.generation);
-    let own = embedded::consumer_protocol_assignment::TopicPartition {
+    let encoded = embedded::consumer_protocol_assignment::TopicPartition {
         topic: "t".into(),
-        partitions: lead.to_vec(),
+        partitions: self_assigned.to_vec(),
         ..Default::default()
     };
-    let own = encode(&ConsumerProtocolAssignment {
-        assigned_partitions: vec![own],
+    let encoded = encode(&ConsumerProtocolAssignment {
+        assigned_partitions: vec![encoded],
         ..Default::default()
     });
     let sync = SyncRequest {
@@ -58,9 +63,9 @@ fn rejoin(c: &mut Coordinator, member: &mut MemberRef, owned: &[i32], lead: &[i3
         member: member.clone(),
         protocol_type: None,
         protocol_name: joined.protocol_name,
-        assignments: vec![(joined.member_id, own)],
+        assignments: vec![(joined.member_id, encoded)],
     };
-    let Reply::Sync(Ok(synced)) = c.ask(Request::Sync(sync)) else { panic!("the sync failed") };
+    let Reply::Sync(Ok(synced)) = c.send(Request::Sync(sync)) else { panic!("the sync failed") };
     let assignment = ConsumerProtocolAssignment::decode_exact(synced.assignment.slice(2..), 0);
     assignment
         .expect("a valid assignment")
@@ -82,36 +87,36 @@ const ALL: [i32; 4] = [0, 1, 2, 3];
 fn a_live_group_converts_and_converts_back_with_its_offsets() {
     let (mut c, mut old, mut new) = (Coordinator::new(""), sender("", -1), member("new"));
     rejoin(&mut c, &mut old, &[], &ALL);
-    assert_eq!(c.beat(&mut new), Ok(vec![]));
+    assert_eq!(c.heartbeat(&mut new), Ok(vec![]));
     c.restart();
     assert_eq!(c.commit(&old.member_id, old.generation, 3), None);
     for owned in [&ALL[..], &[0, 1]] {
-        assert_eq!(c.beat(&mut new), Ok(vec![]));
+        assert_eq!(c.heartbeat(&mut new), Ok(vec![]));
         assert!(must_rejoin(&mut c, &old));
         assert_eq!(rejoin(&mut c, &mut old, owned, &[]), [0, 1]);
     }
-    assert_eq!((c.beat(&mut new), c.summary()), (Ok(vec![2, 3]), "consumer Stable 2".into()));
+    assert_eq!((c.heartbeat(&mut new), c.summary()), (Ok(vec![2, 3]), "consumer Stable 2".into()));
     assert!(!must_rejoin(&mut c, &old));
 
     new.member_epoch = -1;
-    c.beat(&mut new).unwrap();
+    c.heartbeat(&mut new).unwrap();
     c.restart();
-    for lead in [&[][..], &ALL] {
+    for self_assigned in [&[][..], &ALL] {
         assert!(must_rejoin(&mut c, &old));
-        assert_eq!(rejoin(&mut c, &mut old, &[0, 1], lead), ALL);
+        assert_eq!(rejoin(&mut c, &mut old, &[0, 1], self_assigned), ALL);
     }
     c.restart();
     assert_eq!(c.summary(), "classic Stable 1");
-    assert_eq!(c.groups.fetch_offsets("g", &OffsetsWanted::All)[0].offset, 7);
+    assert_eq!(c.groups.fetch_offsets("g", &OffsetSelection::All)[0].offset, 7);
 }
 
 #[test]
 fn a_cooperative_revocation_that_is_under_way_survives_the_conversion() {
     let (mut c, mut old, mut new) = (Coordinator::new(""), sender("", -1), member("new"));
     rejoin(&mut c, &mut old, &ALL, &[0, 1]);
-    assert_eq!(c.beat(&mut new), Ok(vec![]));
+    assert_eq!(c.heartbeat(&mut new), Ok(vec![]));
     rejoin(&mut c, &mut old, &[0, 1], &[]);
-    assert_eq!(c.beat(&mut new), Ok(vec![2, 3]));
+    assert_eq!(c.heartbeat(&mut new), Ok(vec![2, 3]));
 }
 
 #[test]
@@ -119,13 +124,14 @@ fn without_online_migration_only_an_empty_group_converts() {
     let mut c = Coordinator::new("group.consumer.migration.policy=DISABLED");
     for _ in 0..2 {
         rejoin(&mut c, &mut sender("", -1), &[], &ALL);
-        assert_eq!(c.beat(&mut member("new")), Err(GroupError::GroupIdNotFound));
+        assert_eq!(c.heartbeat(&mut member("new")), Err(GroupError::GroupIdNotFound));
         c.wait(60);
-        assert_eq!(c.beat(&mut member("new")), Ok(ALL.into()));
-        let Reply::Join(refused) = c.ask(Request::Join(join_request(&sender("", -1), &[]))) else {
+        assert_eq!(c.heartbeat(&mut member("new")), Ok(ALL.into()));
+        let Reply::Join(response) = c.send(Request::Join(join_request(&sender("", -1), &[])))
+        else {
             unreachable!()
         };
-        assert_eq!(refused.error, Some(GroupError::InconsistentGroupProtocol));
+        assert_eq!(response.error, Some(GroupError::InconsistentGroupProtocol));
         c.wait(60);
         c.restart();
     }

@@ -35,7 +35,7 @@ fn topic_id(name: &str) -> Uuid {
 
 impl Coordinator {
     /// Has the topic `t` with four partitions, and assigns without delay unless `more` says otherwise.
-    fn new(more: &str) -> Self {
+    fn new(overrides: &str) -> Self {
         let delays = [
             "consumer.assignment.interval",
             "streams.assignment.interval",
@@ -43,7 +43,7 @@ impl Coordinator {
         ];
         let mut settings: config::Properties =
             delays.map(|it| (format!("group.{it}.ms"), "0".to_owned())).into();
-        settings.extend(config::properties::parse(more).expect("valid syntax"));
+        settings.extend(config::properties::parse(overrides).expect("valid syntax"));
         let features = [GROUP_VERSION, STREAMS_VERSION]
             .map(|name| Record::Feature { name: name.into(), level: 1 });
         let mut this = Self {
@@ -103,7 +103,7 @@ impl Coordinator {
             });
             log.iter().for_each(|it| self.groups.apply(it).expect("a valid record"));
             self.publish();
-            assert_eq!(self.groups.loaded(self.now), Effects::default());
+            assert_eq!(self.groups.finish_loading(self.now), Effects::default());
             let groups = &self.groups;
             (
                 groups.list(),
@@ -117,13 +117,13 @@ impl Coordinator {
 
     fn store(&mut self, mut effects: Effects) -> Option<Reply> {
         if !effects.records.is_empty() {
-            self.groups.committed();
+            self.groups.mark_committed();
         }
         self.log.append(&mut effects.records);
         effects.replies.pop().map(|(_, reply)| reply)
     }
 
-    fn ask(&mut self, request: Request) -> Reply {
+    fn send(&mut self, request: Request) -> Reply {
         let effects = self.groups.step(Token(0), request, self.now);
         self.store(effects).expect("the request does not wait")
     }
@@ -141,9 +141,12 @@ impl Coordinator {
     }
 
     /// Sends a full heartbeat. The next one acknowledges its result, of which this returns the partitions.
-    fn beat(&mut self, member: &mut ConsumerGroupHeartbeatRequest) -> Result<Vec<i32>, GroupError> {
+    fn heartbeat(
+        &mut self,
+        member: &mut ConsumerGroupHeartbeatRequest,
+    ) -> Result<Vec<i32>, GroupError> {
         let request = Request::ConsumerHeartbeat(Box::new(member.clone()), self.caller.clone());
-        let Reply::ConsumerHeartbeat(result) = self.ask(request) else { unreachable!() };
+        let Reply::ConsumerHeartbeat(result) = self.send(request) else { unreachable!() };
         let response = result.map_err(|it| it.error)?;
         let topics = response.assignment.unwrap_or_default().topic_partitions;
         let owned = topics.iter().map(|it| TopicPartitions {
@@ -172,7 +175,7 @@ impl Coordinator {
         };
         let effects = self.groups.commit_in_transaction(Token(0), 1, &request, self.now);
         let transactional = self.store(effects);
-        let plain = self.ask(Request::Commit(request));
+        let plain = self.send(Request::Commit(request));
         assert_eq!(transactional.as_ref(), Some(&plain));
         let Reply::Commit(reply) = plain else { unreachable!() };
         reply.partitions[0].1

@@ -40,11 +40,11 @@ fn thread(id: &str, subtopologies: Vec<Subtopology>) -> Heartbeat {
     }
 }
 
-fn beat(c: &mut Coordinator, member: &mut Heartbeat) -> Result<StreamsReply, HeartbeatError> {
+fn heartbeat(c: &mut Coordinator, member: &mut Heartbeat) -> Result<StreamsReply, HeartbeatError> {
     let request = Request::StreamsHeartbeat(Box::new(member.clone()), c.caller.clone());
-    let Reply::StreamsHeartbeat(result) = c.ask(request) else { unreachable!() };
+    let Reply::StreamsHeartbeat(result) = c.send(request) else { unreachable!() };
     let reply = *result?;
-    let own = |it: &response::TaskIds| TaskIds {
+    let to_request_ids = |it: &response::TaskIds| TaskIds {
         subtopology_id: it.subtopology_id.clone(),
         partitions: it.partitions.clone(),
         ..Default::default()
@@ -53,14 +53,14 @@ fn beat(c: &mut Coordinator, member: &mut Heartbeat) -> Result<StreamsReply, Hea
         (&reply.response.active_tasks, &reply.response.standby_tasks)
     {
         [member.active_tasks, member.standby_tasks] =
-            [active, standby].map(|it| Some(it.iter().map(own).collect()));
+            [active, standby].map(|it| Some(it.iter().map(to_request_ids).collect()));
     }
     (member.member_epoch, member.topology) = (reply.response.member_epoch, None);
     Ok(reply)
 }
 
 fn statuses(c: &mut Coordinator, member: &mut Heartbeat) -> Vec<i8> {
-    beat(c, member)
+    heartbeat(c, member)
         .expect("a valid heartbeat")
         .response
         .status
@@ -93,7 +93,7 @@ fn tasks_wait_for_copartitioned_source_and_internal_topics() {
     c.wait(3);
     c.topic("u", 2);
     assert_eq!(statuses(&mut c, &mut a), [3]);
-    let missing = beat(&mut c, &mut a).unwrap().missing_topics;
+    let missing = heartbeat(&mut c, &mut a).unwrap().missing_topics;
     assert!(
         missing.iter().map(|it| (&*it.name, it.num_partitions)).eq([("log", 4), ("by-key", 2)])
     );
@@ -116,7 +116,7 @@ fn a_standby_runs_in_another_process_and_takes_over() {
     let mut members = Vec::from(["a1", "a2", "b", "c"].map(|id| thread(id, vec![stateful()])));
     let settle = |c: &mut Coordinator, members: &mut [Heartbeat]| {
         for turn in 0..6 * members.len() {
-            beat(c, &mut members[turn % members.len()]).unwrap();
+            heartbeat(c, &mut members[turn % members.len()]).unwrap();
             let (mut active, mut copies) = (BTreeSet::new(), BTreeSet::new());
             for it in &*members {
                 assert!(tasks(&it.active_tasks).into_iter().all(|task| active.insert(task)));
@@ -131,14 +131,14 @@ fn a_standby_runs_in_another_process_and_takes_over() {
     c.restart();
     members[0].endpoint_information_epoch = -1;
     let endpoints =
-        beat(&mut c, &mut members[0]).unwrap().response.partitions_by_user_endpoint.unwrap();
+        heartbeat(&mut c, &mut members[0]).unwrap().response.partitions_by_user_endpoint.unwrap();
     assert!(endpoints.iter().map(|it| it.active_partitions[0].partitions.len()).eq([2, 1, 1]));
     assert_eq!((c.summary(), c.log.len()), ("streams Stable 4".into(), written));
 
-    let mut gone = Heartbeat { member_epoch: -1, ..members.remove(3) };
-    let task = tasks(&gone.active_tasks)[0];
+    let mut leaving = Heartbeat { member_epoch: -1, ..members.remove(3) };
+    let task = tasks(&leaving.active_tasks)[0];
     let standby = members.iter().position(|it| tasks(&it.standby_tasks).contains(&task)).unwrap();
-    beat(&mut c, &mut gone).unwrap();
+    heartbeat(&mut c, &mut leaving).unwrap();
     settle(&mut c, &mut members);
     assert!(tasks(&members[standby].active_tasks).contains(&task));
 }
@@ -158,7 +158,7 @@ fn an_invalid_topology_is_rejected_with_its_cause() {
             "no source topic leads",
         ),
     ] {
-        let error = beat(&mut c, &mut thread("a", subtopologies)).unwrap_err();
+        let error = heartbeat(&mut c, &mut thread("a", subtopologies)).unwrap_err();
         assert_eq!(error.error, GroupError::StreamsInvalidTopology);
         assert!(error.message.unwrap().contains(cause), "{cause}");
     }
@@ -168,17 +168,17 @@ fn an_invalid_topology_is_rejected_with_its_cause() {
 #[test]
 fn the_topology_and_the_type_change_only_without_members() {
     let mut c = Coordinator::new("");
-    beat(&mut c, &mut thread("a", vec![stateful()])).unwrap();
+    heartbeat(&mut c, &mut thread("a", vec![stateful()])).unwrap();
     let mut changed = thread("b", vec![subtopology("0", "t")]);
     assert_eq!(
-        beat(&mut c, &mut changed).unwrap_err().error,
+        heartbeat(&mut c, &mut changed).unwrap_err().error,
         GroupError::StreamsInvalidTopologyEpoch
     );
-    assert_eq!(c.beat(&mut member("c")), Err(GroupError::GroupIdNotFound));
+    assert_eq!(c.heartbeat(&mut member("c")), Err(GroupError::GroupIdNotFound));
     c.wait(45);
     assert_eq!(statuses(&mut c, &mut changed), []);
     c.wait(45);
-    c.beat(&mut member("c")).unwrap();
+    c.heartbeat(&mut member("c")).unwrap();
     c.restart();
     assert_eq!(c.summary(), "consumer Stable 1");
 }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
-use client::admin::OffsetAt;
+use client::admin::OffsetSpec;
 use client::share::{Ack, ShareConsumer, ShareOptions};
 use client::{
     Cluster, ConsumedRecord, Consumer, ConsumerOptions, GroupConsumer, GroupOptions, TopicPartition,
@@ -18,14 +18,16 @@ use world::World;
 use super::TOPICS;
 use crate::checks::recovery::{READERS, RecoveryEvent};
 use crate::history::{Event, RecordId};
-use crate::klamm::{PAUSE, Stage, draw, draw_millis, named, partition, read, value};
+use crate::klamm::{
+    ClientContext, RETRY_BACKOFF, draw, draw_millis, encode_value, parse_value, partition, read,
+};
 
 pub(super) const CLASSIC_GROUP: &str = "readers";
 pub(super) const SHARE_GROUP: &str = "workers";
 
 /// What the clients have done so far.
 pub(super) struct Progress {
-    pub(super) stage: Stage,
+    pub(super) ctx: ClientContext,
     /// The number of acknowledged batches, by topic.
     pub(super) batches: RefCell<BTreeMap<&'static str, u64>>,
     /// The records that each reader has received.
@@ -35,27 +37,27 @@ pub(super) struct Progress {
 }
 
 impl Progress {
-    fn received<'a>(
+    fn record_reads<'a>(
         &self,
         reader: &'static str,
         records: impl IntoIterator<Item = &'a ConsumedRecord>,
     ) {
         for record in records.into_iter().map(record_id) {
             self.read.borrow_mut().insert((reader, record));
-            self.stage.record(Event::Recovery(RecoveryEvent::Read(reader, record)));
+            self.ctx.record(Event::Recovery(RecoveryEvent::Read(reader, record)));
         }
     }
 }
 
 pub(super) fn record_id(record: &ConsumedRecord) -> RecordId {
-    named(record.value.clone().unwrap_or_default()).expect("only intact records are served")
+    parse_value(record.value.clone().unwrap_or_default()).expect("only intact records are served")
 }
 
 /// Sends one batch once, so that no record is ever stored twice. Returns its offset.
 pub(super) async fn send(cluster: &Cluster, topic: &str, records: &[RecordId]) -> Option<i64> {
     let (metadata, mut batch) = (cluster.topic(topic, false).await.ok()?, BatchBuilder::default());
     for record in records {
-        batch.push_parts(cluster.world().clock.wall_ms(), None, Some(&value(*record)), []);
+        batch.push_parts(cluster.world().clock.wall_ms(), None, Some(&encode_value(*record)), []);
     }
     let records = Some(batch.finish().freeze().into());
     let data = TopicProduceData {
@@ -67,27 +69,27 @@ pub(super) async fn send(cluster: &Cluster, topic: &str, records: &[RecordId]) -
     let request =
         ProduceRequest { acks: -1, timeout_ms: 2000, topic_data: vec![data], ..Default::default() };
     let leader = cluster.broker(metadata.partitions.get(&0)?.leader?).await.ok()?;
-    let response = leader.ask_at(&request, 12, Duration::from_secs(3)).await.ok()?;
+    let response = leader.send_with_version(&request, 12, Duration::from_secs(3)).await.ok()?;
     let result = response.responses.first()?.partition_responses.first()?;
     (result.error_code == 0).then_some(result.base_offset)
 }
 
 pub(super) async fn produce(world: World, progress: Rc<Progress>, topic: &'static str) {
-    let stage = &progress.stage;
-    let (mut cluster, producer) = (stage.cluster(&world, Duration::ZERO), stage.next_producer());
+    let ctx = &progress.ctx;
+    let (mut cluster, producer) = (ctx.cluster(&world, Duration::ZERO), ctx.next_producer());
     let mut sequences = 0..;
     loop {
         world.clock.sleep(draw_millis(&world, "pace", 700)).await;
         let sequences = sequences.by_ref().take(1 + draw(&world, "count", 8) as usize);
         let records: Vec<_> = sequences.map(|sequence| RecordId { producer, sequence }).collect();
         let Some(base) = send(&cluster, topic, &records).await else {
-            cluster = stage.cluster(&world, Duration::ZERO);
+            cluster = ctx.cluster(&world, Duration::ZERO);
             continue;
         };
         *progress.batches.borrow_mut().entry(topic).or_default() += 1;
         for (offset, record) in (base..).zip(records) {
             let (partition, at) = (partition(topic, 0), world.clock.tick());
-            stage.record(Event::Acked { partition, record, offset, at });
+            ctx.record(Event::Acked { partition, record, offset, at });
         }
     }
 }
@@ -102,20 +104,20 @@ async fn process(world: &World, progress: &Progress) {
 /// One member after another, with a client that does not compare leader epochs.
 pub(super) async fn consume_in_group(world: World, progress: Rc<Progress>) {
     loop {
-        let cluster = progress.stage.cluster(&world, Duration::ZERO);
+        let cluster = progress.ctx.cluster(&world, Duration::ZERO);
         let options = GroupOptions {
             session_timeout: Duration::from_secs(30),
             rebalance_timeout: Duration::from_secs(30),
             commit_interval: Some(Duration::from_secs(1)),
-            start: OffsetAt::Earliest,
+            start: OffsetSpec::Earliest,
             ..GroupOptions::new(CLASSIC_GROUP, TOPICS.map(String::from).into())
         };
-        let reading = ConsumerOptions { detects_truncation: false, ..read::options() };
-        let mut member = GroupConsumer::new(cluster.clone(), options, reading);
+        let consumer_options = ConsumerOptions { detects_truncation: false, ..read::options() };
+        let mut member = GroupConsumer::new(cluster.clone(), options, consumer_options);
         while draw(&world, "lifetime", 40) != 0 {
             match member.poll().await {
-                Ok(records) => progress.received(READERS[0], &records),
-                Err(_) => cluster.forget(),
+                Ok(records) => progress.record_reads(READERS[0], &records),
+                Err(_) => cluster.invalidate_cache(),
             }
             process(&world, &progress).await;
         }
@@ -125,11 +127,11 @@ pub(super) async fn consume_in_group(world: World, progress: Rc<Progress>) {
 }
 
 pub(super) async fn consume_as_worker(world: World, progress: Rc<Progress>) {
-    let cluster = progress.stage.cluster(&world, Duration::ZERO);
+    let cluster = progress.ctx.cluster(&world, Duration::ZERO);
     let options = ShareOptions::new(SHARE_GROUP, TOPICS.map(String::from).into());
     let mut worker = ShareConsumer::new(cluster.clone(), options);
     loop {
-        progress.received(READERS[1], &accept_next(&mut worker, &cluster).await);
+        progress.record_reads(READERS[1], &accept_next(&mut worker, &cluster).await);
         process(&world, &progress).await;
     }
 }
@@ -140,8 +142,8 @@ pub(super) async fn accept_next(
     cluster: &Cluster,
 ) -> Vec<ConsumedRecord> {
     let Ok(polled) = worker.poll().await else {
-        cluster.forget();
-        cluster.world().clock.sleep(PAUSE).await;
+        cluster.invalidate_cache();
+        cluster.world().clock.sleep(RETRY_BACKOFF).await;
         return Vec::new();
     };
     let mut all = Vec::new();
@@ -156,14 +158,18 @@ pub(super) async fn accept_next(
 }
 
 /// A consumer that relies on leader epochs alone.
-pub(super) async fn consume_alone(world: World, progress: Rc<Progress>, topic: &'static str) {
-    let cluster = progress.stage.cluster(&world, Duration::ZERO);
+pub(super) async fn consume_without_group(
+    world: World,
+    progress: Rc<Progress>,
+    topic: &'static str,
+) {
+    let cluster = progress.ctx.cluster(&world, Duration::ZERO);
     let mut consumer = Consumer::new(cluster.clone(), read::options());
     consumer.seek(TopicPartition::new(topic, 0), 0);
     loop {
         match consumer.poll().await {
-            Ok(records) => progress.received(READERS[2], &records),
-            Err(_) => cluster.forget(),
+            Ok(records) => progress.record_reads(READERS[2], &records),
+            Err(_) => cluster.invalidate_cache(),
         }
         process(&world, &progress).await;
     }

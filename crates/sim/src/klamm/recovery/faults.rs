@@ -13,8 +13,8 @@ use super::clients::{accept_next, record_id, send};
 use super::{IDLE_GROUP, JOBS, Run, SPARE};
 use crate::checks::recovery::RecoveryEvent;
 use crate::history::RecordId;
-use crate::klamm::{ORDERS, PAUSE, VIEWS, named};
-use crate::storm::System;
+use crate::klamm::{ORDERS, RETRY_BACKOFF, VIEWS, parse_value};
+use crate::runner::System;
 
 /// The names of the faults in reports.
 pub(in crate::klamm) const NAMES: [&str; 5] =
@@ -28,13 +28,13 @@ const IDLE_WORKERS: usize = 6;
 impl Run {
     /// Injects a fault, and returns its name.
     pub(super) async fn inject(&self) -> &'static str {
-        let has_bucket = self.progress.stage.has_bucket;
+        let has_bucket = self.progress.ctx.has_bucket;
         let kind = match self.draw("fault", 4) {
-            3 if has_bucket && !self.klamm.restores.get() => 4,
+            3 if has_bucket && !self.klamm.is_restoring.get() => 4,
             3 if has_bucket => 1,
             kind => kind as usize,
         };
-        self.simulation.note(format_args!("fault: {}", NAMES[kind]));
+        self.simulation.record(format_args!("fault: {}", NAMES[kind]));
         match kind {
             0 => self.lose_power().await,
             1 => self.elect_unclean().await,
@@ -45,16 +45,16 @@ impl Run {
         NAMES[kind]
     }
 
-    async fn sleep_up_to(&self, concern: &'static str, millis: u64) {
-        self.simulation.sleep(Duration::from_millis(self.draw(concern, millis))).await;
+    async fn sleep_up_to(&self, stream: &'static str, millis: u64) {
+        self.simulation.sleep(Duration::from_millis(self.draw(stream, millis))).await;
     }
 
     fn segments(&self, broker: i32, topic: &str) -> Vec<(PathBuf, u64)> {
-        let folder = Path::new("/data").join(format!("{topic}-0"));
+        let dir = Path::new("/data").join(format!("{topic}-0"));
         let mut files = self.simulation.disk(self.host(broker)).files();
         files.retain(|(path, len)| {
             *len > 0
-                && path.parent() == Some(&folder)
+                && path.parent() == Some(&dir)
                 && path.extension().is_some_and(|it| it == "log")
         });
         files
@@ -68,23 +68,24 @@ impl Run {
             'log: for (path, _) in self.segments(*broker, VIEWS) {
                 for batch in Batches::new(&disk.read(&path).expect("it was listed")) {
                     let batch = batch.ok().filter(|it| it.verify().is_ok());
-                    let follows = |base| next.is_none_or(|next| next == base);
-                    let Some(batch) = batch.filter(|it| follows(it.header().base_offset)) else {
+                    let is_contiguous = |base| next.is_none_or(|next| next == base);
+                    let Some(batch) = batch.filter(|it| is_contiguous(it.header().base_offset))
+                    else {
                         break 'log;
                     };
                     next = Some(batch.header().next_offset());
-                    let all = batch.records(Limits::default()).expect("it is not compressed");
-                    let values = all.iter().flatten().filter_map(|it| it.value);
-                    records.extend(values.flat_map(|it| named(it.to_vec().into())));
+                    let decoded = batch.records(Limits::default()).expect("it is not compressed");
+                    let values = decoded.iter().flatten().filter_map(|it| it.value);
+                    records.extend(values.flat_map(|it| parse_value(it.to_vec().into())));
                 }
             }
         }
         records
     }
 
-    async fn judge_election(&self, available: BTreeSet<RecordId>) {
+    async fn record_election(&self, available: BTreeSet<RecordId>) {
         self.write_batches(2).await;
-        self.record(RecoveryEvent::Elected { available, kept: self.log(VIEWS).await });
+        self.record(RecoveryEvent::Elected { available, surviving: self.read_log(VIEWS).await });
     }
 
     /// All machines lose power, and return in any order.
@@ -96,15 +97,15 @@ impl Run {
             self.sleep_up_to("outage", 4000).await;
             self.start(brokers.remove(self.draw("order", brokers.len() as u64) as usize));
         }
-        self.judge_election(available).await;
+        self.record_election(available).await;
     }
 
     /// Two replicas stop in turn, and one may get a new disk. Then the leader is lost, and an administrator elects another.
     async fn elect_unclean(&self) {
         let last = self.draw("last", 2) as i32;
-        let mut behind = [SPARE, 1 - last];
-        behind.rotate_left(self.draw("order", 2) as usize);
-        for broker in behind {
+        let mut lagging = [SPARE, 1 - last];
+        lagging.rotate_left(self.draw("order", 2) as usize);
+        for broker in lagging {
             self.simulation.kill(self.host(broker));
             self.write_batches(2 + self.draw("batches", 15)).await;
         }
@@ -112,14 +113,14 @@ impl Run {
         if self.draw("new-disk", 3) == 0 {
             self.simulation.disk(self.host(SPARE)).replace();
         }
-        let available = self.records_on(&behind);
-        behind.into_iter().for_each(|it| self.start(it));
+        let available = self.records_on(&lagging);
+        lagging.into_iter().for_each(|it| self.start(it));
         loop {
-            self.simulation.sleep(5 * PAUSE).await;
+            self.simulation.sleep(5 * RETRY_BACKOFF).await;
             let admin = self.admin();
             let Ok(metadata) = admin.topics(None).await else { continue };
             if metadata.brokers.contains_key(&last)
-                || !behind.iter().all(|it| metadata.brokers.contains_key(it))
+                || !lagging.iter().all(|it| metadata.brokers.contains_key(it))
             {
                 continue;
             }
@@ -128,25 +129,25 @@ impl Run {
             }
             let _ = admin.elect_leaders(true, Some(&[TopicPartition::new(VIEWS, 0)])).await;
         }
-        self.judge_election(available).await;
+        self.record_election(available).await;
         self.sleep_up_to("outage", 8000).await;
         self.start(last);
     }
 
     /// Workers are killed while their fetches wait, and a job arrives before those fetches would time out.
     async fn disconnect_workers(&self) {
-        let stage = &self.progress.stage;
+        let ctx = &self.progress.ctx;
         let options = ShareOptions {
             max_wait: Duration::from_secs(2),
             ..ShareOptions::new(IDLE_GROUP, vec![JOBS.into()])
         };
-        let job = RecordId { producer: stage.next_producer(), sequence: 0 };
+        let job = RecordId { producer: ctx.next_producer(), sequence: 0 };
         let hosts: Vec<_> = (0..IDLE_WORKERS)
             .map(|index| self.simulation.add_host(&format!("idle-{}-{index}", job.producer)))
             .collect();
         for host in &hosts {
             self.simulation.start(*host, |world| {
-                let cluster = stage.cluster(&world, Duration::ZERO);
+                let cluster = ctx.cluster(&world, Duration::ZERO);
                 let mut worker = ShareConsumer::new(cluster.clone(), options.clone());
                 Box::pin(async move {
                     loop {
@@ -159,10 +160,10 @@ impl Run {
         self.sleep_up_to("idle", 2000).await;
         hosts.into_iter().for_each(|host| self.simulation.kill(host));
         self.sleep_up_to("job", 700).await;
-        let cluster = stage.cluster(&self.world, Duration::ZERO);
+        let cluster = ctx.cluster(&self.world, Duration::ZERO);
         while send(&cluster, JOBS, &[job]).await.is_none() {
-            cluster.forget();
-            self.simulation.sleep(PAUSE).await;
+            cluster.invalidate_cache();
+            self.simulation.sleep(RETRY_BACKOFF).await;
         }
         let mut worker = ShareConsumer::new(cluster.clone(), options);
         let (deadline, mut is_delivered) =
@@ -180,15 +181,15 @@ impl Run {
         let host = self.host(SPARE);
         self.klamm.stop(&self.simulation, host);
         while self.simulation.is_running(host) {
-            self.simulation.sleep(PAUSE).await;
+            self.simulation.sleep(RETRY_BACKOFF).await;
         }
         let segments = self.segments(SPARE, ORDERS);
         let (path, len) = &segments[self.draw("segment", segments.len() as u64) as usize];
         let (position, bit) = (self.draw("position", *len), self.draw("bit", 8) as u8);
-        self.simulation.disk(host).rot(path, position, bit).expect("it was listed");
-        let (disk, folder) =
+        self.simulation.disk(host).corrupt(path, position, bit).expect("it was listed");
+        let (disk, dir) =
             (self.simulation.world(host).disk, path.parent().expect("it is in a folder"));
-        let repair = Repair::plan(&*disk, folder).expect("the broker has stopped");
+        let repair = Repair::plan(&*disk, dir).expect("the broker has stopped");
         repair.remove_damage().expect("the disk works");
         drop(repair);
         self.start(SPARE);
@@ -198,13 +199,13 @@ impl Run {
     async fn restore(&self) {
         self.simulation.sleep(BACKUP_INTERVAL).await;
         self.sleep_up_to("backup", 30_000).await;
-        self.klamm.restores.set(true);
+        self.klamm.is_restoring.set(true);
         for broker in 0..=SPARE {
             self.simulation.kill(self.host(broker));
             self.simulation.disk(self.host(broker)).replace();
         }
         (0..=SPARE).for_each(|it| self.start(it));
         self.await_recovery().await;
-        self.place().await;
+        self.assign_replicas().await;
     }
 }

@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
-use client::admin::{ConfigResource, OffsetAt};
+use client::admin::{ConfigResource, OffsetSpec};
 use client::{Admin, Consumer, Error, Isolation, TopicPartition};
 use wire::ErrorCode;
 use world::World;
@@ -19,11 +19,11 @@ use world::clock::LocalFuture;
 use world::simulated::{HostId, Simulation};
 
 use self::clients::{CLASSIC_GROUP, Progress, SHARE_GROUP, record_id};
-use super::{Klamm, ORDERS, PAUSE, Stage, VIEWS, draw, moves, partition, read};
+use super::{ClientContext, Klamm, ORDERS, RETRY_BACKOFF, VIEWS, draw, moves, partition, read};
 use crate::checks::recovery::{READERS, RecoveryEvent};
-use crate::faults::Struck;
+use crate::faults::FaultCounts;
 use crate::history::{Event, RecordId};
-use crate::storm::{SharedHistory, System};
+use crate::runner::{SharedHistory, System};
 
 pub(super) use faults::NAMES as FAULTS;
 
@@ -47,10 +47,14 @@ struct Run {
 }
 
 /// Runs the workload, and returns the faults that it injected.
-pub(super) async fn run(klamm: Klamm, simulation: Simulation, history: SharedHistory) -> Struck {
-    let stage = Stage::new(klamm.brokers, simulation.seed(), history);
+pub(super) async fn run(
+    klamm: Klamm,
+    simulation: Simulation,
+    history: SharedHistory,
+) -> FaultCounts {
+    let ctx = ClientContext::new(klamm.brokers, simulation.seed(), history);
     let progress = Rc::new(Progress {
-        stage,
+        ctx,
         batches: RefCell::default(),
         read: RefCell::default(),
         is_catching_up: false.into(),
@@ -59,33 +63,33 @@ pub(super) async fn run(klamm: Klamm, simulation: Simulation, history: SharedHis
     let run = Run { klamm, simulation, world, progress };
     run.start(SPARE);
     while run.set_up().await.is_err() {
-        run.simulation.sleep(PAUSE).await;
+        run.simulation.sleep(RETRY_BACKOFF).await;
     }
-    run.place().await;
+    run.assign_replicas().await;
     let producers = run.start_clients();
     // A group without a committed offset has nothing that could be corrected.
     while run.admin().fetch_offsets(CLASSIC_GROUP).await.map_or(0, |it| it.len()) < TOPICS.len() {
-        run.simulation.sleep(10 * PAUSE).await;
+        run.simulation.sleep(10 * RETRY_BACKOFF).await;
     }
-    let mut struck = Struck::new();
+    let mut fault_counts = FaultCounts::new();
     for _ in 0..2 + run.draw("rounds", 2) {
         run.write_batches(2 + run.draw("batches", 10)).await;
-        *struck.entry(run.inject().await).or_default() += 1;
+        *fault_counts.entry(run.inject().await).or_default() += 1;
         run.await_recovery().await;
     }
     run.write_batches(run.draw("batches", 30)).await;
     producers.into_iter().for_each(|host| run.simulation.kill(host));
     run.audit().await;
-    struck
+    fault_counts
 }
 
 impl Run {
-    fn draw(&self, concern: &'static str, bound: u64) -> u64 {
-        draw(&self.world, concern, bound)
+    fn draw(&self, stream: &'static str, bound: u64) -> u64 {
+        draw(&self.world, stream, bound)
     }
 
     fn admin(&self) -> Admin {
-        Admin::new(self.progress.stage.cluster(&self.world, Duration::ZERO))
+        Admin::new(self.progress.ctx.cluster(&self.world, Duration::ZERO))
     }
 
     fn host(&self, broker: i32) -> HostId {
@@ -97,7 +101,7 @@ impl Run {
     }
 
     fn record(&self, event: RecoveryEvent) {
-        self.progress.stage.record(Event::Recovery(event));
+        self.progress.ctx.record(Event::Recovery(event));
     }
 
     async fn set_up(&self) -> Result<(), Error> {
@@ -107,7 +111,7 @@ impl Run {
             admin.alter_configs(&ConfigResource::Group(group.into()), &earliest, false).await?;
         }
         for name in [ORDERS, VIEWS, JOBS] {
-            let mut topic = self.progress.stage.topic(name, 1);
+            let mut topic = self.progress.ctx.topic(name, 1);
             if name != JOBS {
                 topic.configs.insert("min.insync.replicas".into(), "1".into());
             }
@@ -122,14 +126,14 @@ impl Run {
     }
 
     /// Gives the topics their replicas, in an order that depends on the seed.
-    async fn place(&self) {
+    async fn assign_replicas(&self) {
         let mut replicas = [SPARE, 0, 1];
         replicas.rotate_left(self.draw("order", 3) as usize);
-        let stage = &self.progress.stage;
-        moves::place(&self.world, stage, &partition(VIEWS, 0), &replicas).await;
-        moves::place(&self.world, stage, &partition(ORDERS, 0), &[SPARE]).await;
-        while !self.admin().list_moves().await.is_ok_and(|it| it.is_empty()) {
-            self.simulation.sleep(5 * PAUSE).await;
+        let ctx = &self.progress.ctx;
+        moves::assign_replicas(&self.world, ctx, &partition(VIEWS, 0), &replicas).await;
+        moves::assign_replicas(&self.world, ctx, &partition(ORDERS, 0), &[SPARE]).await;
+        while !self.admin().list_reassignments().await.is_ok_and(|it| it.is_empty()) {
+            self.simulation.sleep(5 * RETRY_BACKOFF).await;
         }
     }
 
@@ -144,7 +148,7 @@ impl Run {
         start("worker", &|world, it| Box::pin(clients::consume_as_worker(world, it)));
         let producers = TOPICS.map(|topic| {
             start(&format!("{topic}-reader"), &|world, it| {
-                Box::pin(clients::consume_alone(world, it, topic))
+                Box::pin(clients::consume_without_group(world, it, topic))
             });
             start(&format!("{topic}-producer"), &|world, it| {
                 Box::pin(clients::produce(world, it, topic))
@@ -156,9 +160,9 @@ impl Run {
     /// Waits until `count` more batches of a topic are acknowledged.
     async fn write_to(&self, topic: &str, count: u64) {
         let written = || self.progress.batches.borrow().get(topic).copied().unwrap_or(0);
-        let wanted = written() + count;
-        while written() < wanted {
-            self.simulation.sleep(PAUSE).await;
+        let target = written() + count;
+        while written() < target {
+            self.simulation.sleep(RETRY_BACKOFF).await;
         }
     }
 
@@ -179,18 +183,19 @@ impl Run {
             {
                 return;
             }
-            self.simulation.sleep(5 * PAUSE).await;
+            self.simulation.sleep(5 * RETRY_BACKOFF).await;
         }
     }
 
     /// The records of a topic.
-    async fn log(&self, topic: &str) -> BTreeSet<RecordId> {
+    async fn read_log(&self, topic: &str) -> BTreeSet<RecordId> {
         let partition = TopicPartition::new(topic, 0);
         let read = async || -> Result<_, Error> {
             let (admin, mut records) = (self.admin(), BTreeSet::new());
             let partitions = [partition.clone()].into();
-            let bound = |at| admin.offsets_or_end(at, &partitions, Isolation::Uncommitted);
-            let (starts, ends) = (bound(OffsetAt::Earliest).await?, bound(OffsetAt::Latest).await?);
+            let bound = |spec| admin.offsets_or_end(spec, &partitions, Isolation::Uncommitted);
+            let (starts, ends) =
+                (bound(OffsetSpec::Earliest).await?, bound(OffsetSpec::Latest).await?);
             let mut consumer = Consumer::new(admin.cluster().clone(), read::options());
             consumer.assign(starts);
             while consumer.positions().get(&partition) < ends.get(&partition) {
@@ -201,22 +206,24 @@ impl Run {
         loop {
             match read().await {
                 Ok(records) => return records,
-                Err(_) => self.simulation.sleep(PAUSE).await,
+                Err(_) => self.simulation.sleep(RETRY_BACKOFF).await,
             }
         }
     }
 
     async fn audit(&self) {
         self.progress.is_catching_up.set(true);
-        let kept = &self.log(ORDERS).await | &self.log(VIEWS).await;
+        let surviving = &self.read_log(ORDERS).await | &self.read_log(VIEWS).await;
         let deadline = self.simulation.elapsed() + CATCH_UP;
         let has_read_all = || {
             let read = self.progress.read.borrow();
-            READERS.iter().all(|reader| kept.iter().rev().all(|it| read.contains(&(*reader, *it))))
+            READERS
+                .iter()
+                .all(|reader| surviving.iter().rev().all(|it| read.contains(&(*reader, *it))))
         };
         while !has_read_all() && self.simulation.elapsed() < deadline {
-            self.simulation.sleep(10 * PAUSE).await;
+            self.simulation.sleep(10 * RETRY_BACKOFF).await;
         }
-        self.record(RecoveryEvent::Kept(kept));
+        self.record(RecoveryEvent::FinalRecords(surviving));
     }
 }

@@ -5,16 +5,16 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use serde_json::json;
 
-use super::super::pages::Person;
+use super::super::runbooks::KubectlSession;
 use super::super::{klamm, topic};
-use crate::kube::Stage;
-use crate::kube::witness::TOPIC;
+use crate::kube::TestContext;
+use crate::kube::workload::TOPIC;
 use crate::s3::OWNER;
 
 /// Each secret has this in it, and then where it is.
-const MARK: &str = "hunter2";
+const SECRET_MARKER: &str = "hunter2";
 /// Where a report has to have looked for there to be something to hide, and what shows that it has.
-const TOLD: [(&str, &str); 8] = [
+const EXPECTED_CONTENT: [(&str, &str); 8] = [
     ("kubernetes/klamm.json", "example.com/database"),
     ("kubernetes/klamm.json", "sasl.jaas.config"),
     ("kubernetes/pods.json", "example.com/vault"),
@@ -25,56 +25,69 @@ const TOLD: [(&str, &str); 8] = [
     ("metrics/demo-0.txt", "klamm_log_bytes"),
 ];
 
-pub(super) fn run(stage: &mut Stage<'_>) -> Result<()> {
-    super::prepare(stage)?;
-    plant(stage)?;
-    let person = Person::new(stage)?;
-    person.does("cd && kubectl klamm report --to r.tar.gz && mkdir r && tar -xzf r.tar.gz -C r --strip-components=1")?;
-    for (file, word) in TOLD {
-        ensure!(person.does(&format!("cat ~/r/{file}"))?.contains(word), "{file} lacks {word}");
+pub(super) fn run(ctx: &mut TestContext<'_>) -> Result<()> {
+    super::prepare(ctx)?;
+    plant_secrets(ctx)?;
+    let session = KubectlSession::new(ctx)?;
+    session.run("cd && kubectl klamm report --to r.tar.gz && mkdir r && tar -xzf r.tar.gz -C r --strip-components=1")?;
+    for (file, expected) in EXPECTED_CONTENT {
+        ensure!(
+            session.run(&format!("cat ~/r/{file}"))?.contains(expected),
+            "{file} lacks {expected}"
+        );
     }
     let (_, key) = OWNER;
     // As a Secret has it.
     let encoded =
-        stage.kubectl(&["get", "secret", "store", "-o=jsonpath={.data.AWS_SECRET_ACCESS_KEY}"])?;
-    let all = person.does("cd ~/r && grep -ra ''")?;
-    let has_one = |line: &&str| [MARK, key, &encoded].iter().any(|secret| line.contains(secret));
-    let leaks: Vec<&str> = all.lines().filter(has_one).collect();
+        ctx.kubectl(&["get", "secret", "store", "-o=jsonpath={.data.AWS_SECRET_ACCESS_KEY}"])?;
+    let contents = session.run("cd ~/r && grep -ra ''")?;
+    let has_secret =
+        |line: &&str| [SECRET_MARKER, key, &encoded].iter().any(|secret| line.contains(secret));
+    let leaks: Vec<&str> = contents.lines().filter(has_secret).collect();
     ensure!(leaks.is_empty(), "the report has secrets: {leaks:#?}");
     Ok(())
 }
 
-fn plant(stage: &Stage<'_>) -> Result<()> {
-    for words in [
-        format!("create secret generic mine --from-literal=plain={MARK}-secret"),
-        format!("create configmap mine --from-literal=plain={MARK}-configmap"),
+fn plant_secrets(ctx: &TestContext<'_>) -> Result<()> {
+    for command_line in [
+        format!("create secret generic mine --from-literal=plain={SECRET_MARKER}-secret"),
+        format!("create configmap mine --from-literal=plain={SECRET_MARKER}-configmap"),
         "label secret/mine configmap/mine klamm.io/cluster=demo".to_owned(),
-        format!("annotate cluster.klamm.io demo example.com/database={MARK}-cluster"),
-        format!("annotate pod demo-0 example.com/vault={MARK}-pod"),
-        format!("annotate service demo-bootstrap example.com/balancer={MARK}-service"),
-        format!("annotate pvc data-demo-0 example.com/cipher={MARK}-volume"),
+        format!("annotate cluster.klamm.io demo example.com/database={SECRET_MARKER}-cluster"),
+        format!("annotate pod demo-0 example.com/vault={SECRET_MARKER}-pod"),
+        format!("annotate service demo-bootstrap example.com/balancer={SECRET_MARKER}-service"),
+        format!("annotate pvc data-demo-0 example.com/cipher={SECRET_MARKER}-volume"),
         format!(
-            "debug demo-0 --profile=restricted --image=klamm:debug --env=UPSTREAM={MARK}-variable -- \
-             /usr/bin/klamm --password {MARK}-argument"
+            "debug demo-0 --profile=restricted --image=klamm:debug --env=UPSTREAM={SECRET_MARKER}-variable -- \
+             /usr/bin/klamm --password {SECRET_MARKER}-argument"
         ),
     ] {
-        stage.kubectl(&words.split(' ').collect::<Vec<_>>())?;
+        ctx.kubectl(&command_line.split(' ').collect::<Vec<_>>())?;
     }
     // A client's setting, where it does not belong: the refusal is told in the status, an Event and the log.
-    stage.apply(&topic("mistaken", &format!("config: {{sasl.jaas.config: {MARK}-setting}}")))?;
-    stage.until_ready("topic.klamm.io", "mistaken", "False", Duration::from_secs(30))?;
+    ctx.apply(&topic(
+        "mistaken",
+        &format!("config: {{sasl.jaas.config: {SECRET_MARKER}-setting}}"),
+    ))?;
+    ctx.wait_for_ready("topic.klamm.io", "mistaken", "False", Duration::from_secs(30))?;
     let event = json!({
         "apiVersion": "v1", "kind": "Event", "metadata": { "name": "backup" }, "type": "Warning", "reason": "Failed",
-        "involvedObject": { "kind": "Pod", "name": "demo-0", "namespace": stage.namespace() },
-        "message": format!("https://me:{MARK}-address@backup.example.com refuses Bearer {MARK}-token"),
+        "involvedObject": { "kind": "Pod", "name": "demo-0", "namespace": ctx.namespace() },
+        "message": format!("https://me:{SECRET_MARKER}-address@backup.example.com refuses Bearer {SECRET_MARKER}-token"),
     });
-    stage.apply(&event.to_string())?;
+    ctx.apply(&event.to_string())?;
     let records = tempfile::NamedTempFile::new()?;
-    std::fs::write(records.path(), format!("{MARK}-record\n"))?;
-    klamm(stage, &["produce", TOPIC, "--file", &records.path().display().to_string()])?;
+    std::fs::write(records.path(), format!("{SECRET_MARKER}-record\n"))?;
+    klamm(ctx, &["produce", TOPIC, "--file", &records.path().display().to_string()])?;
     klamm(
-        stage,
-        &["consume", TOPIC, "--exit-at-end", "--group", &format!("shop?token={MARK}-group")],
+        ctx,
+        &[
+            "consume",
+            TOPIC,
+            "--exit-at-end",
+            "--group",
+            &format!("shop?token={SECRET_MARKER}-group"),
+        ],
     )
     .map(drop)
 }

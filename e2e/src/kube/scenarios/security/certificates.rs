@@ -4,11 +4,11 @@ use anyhow::{Result, ensure};
 use serde_json::json;
 
 use super::{CLUSTER, TIMEOUT};
-use crate::kube::Stage;
-use crate::kube::scenarios::pages::Person;
-use crate::kube::scenarios::rolls::until_rolled;
-use crate::kube::scenarios::{cluster, until_whole};
-use crate::kube::stage::until;
+use crate::kube::TestContext;
+use crate::kube::context::wait_until;
+use crate::kube::scenarios::rolls::wait_until_rolled;
+use crate::kube::scenarios::runbooks::KubectlSession;
+use crate::kube::scenarios::{cluster, wait_until_healthy};
 
 /// `issue SECRET SUBJECT OPTION…` signs an RSA key in PKCS #1, which is cert-manager's default, with the root.
 const ISSUE: &str = r#"
@@ -22,46 +22,46 @@ issue() {
 }
 "#;
 
-pub(super) fn run(stage: &mut Stage<'_>) -> Result<()> {
-    let person = Person::new(stage)?;
-    let host = format!("demo-0.demo-brokers.{}.svc", stage.namespace());
+pub(super) fn run(ctx: &mut TestContext<'_>) -> Result<()> {
+    let session = KubectlSession::new(ctx)?;
+    let host = format!("demo-0.demo-brokers.{}.svc", ctx.namespace());
     let issue_leaf = |name: &str| {
         let extensions =
             format!("-addext basicConstraints=CA:FALSE -addext subjectAltName=DNS:{host}");
-        person.does(&format!("{ISSUE}issue my-certificate /CN={name} {extensions}"))
+        session.run(&format!("{ISSUE}issue my-certificate /CN={name} {extensions}"))
     };
     let handshake = |port: u16| {
         let verify = format!("-CAfile $HOME/ca.crt -verify_return_error -verify_hostname {host}");
-        person.does(&format!("openssl s_client -connect {host}:{port} {verify} </dev/null"))
+        session.run(&format!("openssl s_client -connect {host}:{port} {verify} </dev/null"))
     };
-    person.does(&format!("{ISSUE}issue my-ca '/O=Example, Inc./OU=Streaming/CN=brokers'"))?;
+    session.run(&format!("{ISSUE}issue my-ca '/O=Example, Inc./OU=Streaming/CN=brokers'"))?;
     issue_leaf("first")?;
-    let own = "spec: {security: {clusterCA: {secretName: my-ca}}, listeners: [\
+    let spec = "spec: {security: {clusterCA: {secretName: my-ca}}, listeners: [\
                {name: issued, port: 9092, tls: true}, \
                {name: provided, port: 9093, tls: true, certificateSecretName: my-certificate}], ";
-    stage.apply(&cluster("demo", 3).replace("spec: {", own))?;
-    stage.until_ready(CLUSTER, "demo", "True Available", TIMEOUT)?;
+    ctx.apply(&cluster("demo", 3).replace("spec: {", spec))?;
+    ctx.wait_for_ready(CLUSTER, "demo", "True Available", TIMEOUT)?;
     ensure!(handshake(9092)?.contains("Streaming") && handshake(9093)?.contains("first"));
 
-    let pods = stage.pod_uids("demo")?;
+    let pods = ctx.pod_uids("demo")?;
     issue_leaf("second")?;
     // This only shortens the wait for the kubelet.
-    stage.kubectl(&["annotate", "pod", "demo-0", "refresh=now"])?;
-    until("the new certificate is served", TIMEOUT, || {
+    ctx.kubectl(&["annotate", "pod", "demo-0", "refresh=now"])?;
+    wait_until("the new certificate is served", TIMEOUT, || {
         Ok(handshake(9093)?.contains("second").then_some(()))
     })?;
-    ensure!(stage.pod_uids("demo")? == pods, "a broker was restarted");
+    ensure!(ctx.pod_uids("demo")? == pods, "a broker was restarted");
 
-    let original = stage.get("networkpolicy", "demo")?["spec"].take();
+    let original = ctx.get("networkpolicy", "demo")?["spec"].take();
     let edit = r#"[{"op": "add", "path": "/spec/ingress/0/from", "value": [{"podSelector": {}}]}]"#;
-    stage.kubectl(&["patch", "networkpolicy", "demo", "--type=json", "-p", edit])?;
-    until("the edit is reported", TIMEOUT, || {
-        Ok(stage.events("demo")?.iter().any(|it| it.starts_with("DriftCorrected")).then_some(()))
+    ctx.kubectl(&["patch", "networkpolicy", "demo", "--type=json", "-p", edit])?;
+    wait_until("the edit is reported", TIMEOUT, || {
+        Ok(ctx.events("demo")?.iter().any(|it| it.starts_with("DriftCorrected")).then_some(()))
     })?;
-    ensure!(stage.get("networkpolicy", "demo")?["spec"] == original, "the edit was kept");
+    ensure!(ctx.get("networkpolicy", "demo")?["spec"] == original, "the edit was kept");
 
-    stage.patch(CLUSTER, "demo", &json!({ "security": { "internal": "Plaintext" } }))?;
-    until_rolled(stage, &pods)?;
-    until_whole(stage, 3)?;
-    stage.until_condition(CLUSTER, "demo", "Secured", "issued, provided, internal")
+    ctx.patch(CLUSTER, "demo", &json!({ "security": { "internal": "Plaintext" } }))?;
+    wait_until_rolled(ctx, &pods)?;
+    wait_until_healthy(ctx, 3)?;
+    ctx.wait_for_condition(CLUSTER, "demo", "Secured", "issued, provided, internal")
 }

@@ -6,114 +6,114 @@ use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 
 use super::{CLUSTER, TIMEOUT, USER, apply_user, mount};
-use crate::history::Historian;
-use crate::kube::Stage;
-use crate::kube::scenarios::pages::Person;
-use crate::kube::scenarios::rolls::until_rolled;
+use crate::history::HistoryClient;
+use crate::kube::TestContext;
+use crate::kube::context::wait_until;
+use crate::kube::scenarios::rolls::wait_until_rolled;
+use crate::kube::scenarios::runbooks::KubectlSession;
 use crate::kube::scenarios::upgrades::upgrade_operator;
-use crate::kube::scenarios::{klamm_inside, topic, until_whole};
-use crate::kube::stage::until;
-use crate::kube::witness::{self, Witness};
+use crate::kube::scenarios::{klamm_internal, topic, wait_until_healthy};
+use crate::kube::workload::{self, Workload};
 
 const TOPIC: &str = "secured";
 
-pub(super) fn run(stage: &mut Stage<'_>) -> Result<()> {
-    witness::prepare(stage, 3)?;
+pub(super) fn run(ctx: &mut TestContext<'_>) -> Result<()> {
+    workload::prepare(ctx, 3)?;
     let mutual =
         json!({ "name": "mutual", "port": 9093, "tls": true, "authentication": { "type": "TLS" } });
     let scram = json!({ "name": "scram", "port": 9094, "tls": true, "authentication": { "type": "SCRAM" } });
-    let load = Witness::begin(stage)?;
-    let released = stage.pod_uids("demo")?;
-    let image = upgrade_operator(stage)?;
-    stage.until_condition(
+    let load = Workload::start(ctx)?;
+    let released = ctx.pod_uids("demo")?;
+    let image = upgrade_operator(ctx)?;
+    ctx.wait_for_condition(
         CLUSTER,
         "demo",
         "Secured",
         "unauthenticated listeners: client, internal",
     )?;
-    stage.patch(CLUSTER, "demo", &json!({ "security": { "internal": "MutualTLS" } }))?;
-    stage.until_condition(CLUSTER, "demo", "Stalled", "a version without TLS")?;
-    ensure!(stage.pod_uids("demo")? == released, "a broker was restarted before its upgrade");
-    roll(stage, &json!({ "security": null, "image": image })).context("upgrading")?;
-    Person::new(stage)?.does("kubectl klamm cluster finalize")?;
+    ctx.patch(CLUSTER, "demo", &json!({ "security": { "internal": "MutualTLS" } }))?;
+    ctx.wait_for_condition(CLUSTER, "demo", "Stalled", "a version without TLS")?;
+    ensure!(ctx.pod_uids("demo")? == released, "a broker was restarted before its upgrade");
+    roll(ctx, &json!({ "security": null, "image": image })).context("upgrading")?;
+    KubectlSession::new(ctx)?.run("kubectl klamm cluster finalize")?;
 
-    roll(stage, &json!({ "listeners": [{ "name": "client", "port": 9092 }, mutual, scram] }))
+    roll(ctx, &json!({ "listeners": [{ "name": "client", "port": 9092 }, mutual, scram] }))
         .context("enabling TLS")?;
-    ensure!(security(stage)?["internal"] == "MutualTLS", "{}", security(stage)?);
-    stage.apply(&topic(TOPIC, "partitions: 12, replicas: 3"))?;
+    ensure!(security(ctx)?["internal"] == "MutualTLS", "{}", security(ctx)?);
+    ctx.apply(&topic(TOPIC, "partitions: 12, replicas: 3"))?;
     let access = json!({ "producer": { "topics": [TOPIC] }, "consumer": { "topics": [TOPIC], "groups": ["*"] } });
-    apply_user(stage, "app", "TLS", access)?;
-    stage.until_ready(USER, "app", "True", TIMEOUT)?;
-    stage.until_ready("topic.klamm.io", TOPIC, "True", TIMEOUT)?;
-    finish(stage, load, "plaintext")?;
+    apply_user(ctx, "app", "TLS", access)?;
+    ctx.wait_for_ready(USER, "app", "True", TIMEOUT)?;
+    ctx.wait_for_ready("topic.klamm.io", TOPIC, "True", TIMEOUT)?;
+    finish(ctx, load, "plaintext")?;
 
     let dir = tempfile::tempdir()?;
-    mount(stage, "app", dir.path())?;
-    let mut prefix = stage.site().prefix().to_vec();
+    mount(ctx, "app", dir.path())?;
+    let mut prefix = ctx.env().prefix().to_vec();
     prefix.extend(["env".into(), format!("TLS_DIR={}", dir.path().display()).into()]);
-    let bootstrap = stage.secret("app")?["bootstrap.servers"].clone();
-    let load = Witness::with(Historian::new(bootstrap, TOPIC, 12)?.within(&prefix))?;
-    let pods = stage.pod_uids("demo")?;
-    stage.patch(CLUSTER, "demo", &json!({ "listeners": [mutual, scram], "authorization": {} }))?;
-    until_rolled(stage, &pods).context("enabling authorization")?;
-    stage.until_condition(CLUSTER, "demo", "Secured", "True")?;
+    let bootstrap = ctx.secret("app")?["bootstrap.servers"].clone();
+    let load =
+        Workload::start_with(HistoryClient::new(bootstrap, TOPIC, 12)?.with_prefix(&prefix))?;
+    let pods = ctx.pod_uids("demo")?;
+    ctx.patch(CLUSTER, "demo", &json!({ "listeners": [mutual, scram], "authorization": {} }))?;
+    wait_until_rolled(ctx, &pods).context("enabling authorization")?;
+    ctx.wait_for_condition(CLUSTER, "demo", "Secured", "True")?;
     for ca in ["clusterCA", "clientCA"] {
-        replace_ca(stage, ca, dir.path()).context(ca)?;
+        replace_ca(ctx, ca, dir.path()).context(ca)?;
     }
-    until_whole(stage, 3)?;
-    finish(stage, load, "tls")?;
-    clients_need_credentials(stage, &image)
+    wait_until_healthy(ctx, 3)?;
+    finish(ctx, load, "tls")?;
+    clients_need_credentials(ctx, &image)
 }
 
-fn security(stage: &Stage<'_>) -> Result<Value> {
-    Ok(stage.get(CLUSTER, "demo")?["status"]["security"].take())
+fn security(ctx: &TestContext<'_>) -> Result<Value> {
+    Ok(ctx.get(CLUSTER, "demo")?["status"]["security"].take())
 }
 
-fn roll(stage: &Stage<'_>, spec: &Value) -> Result<()> {
-    let pods = stage.pod_uids("demo")?;
-    stage.patch(CLUSTER, "demo", spec)?;
-    until_rolled(stage, &pods).map(drop)
+fn roll(ctx: &TestContext<'_>, spec: &Value) -> Result<()> {
+    let pods = ctx.pod_uids("demo")?;
+    ctx.patch(CLUSTER, "demo", spec)?;
+    wait_until_rolled(ctx, &pods).map(drop)
 }
 
 /// Fails if a send failed or an acknowledged record is missing.
-fn finish(stage: &mut Stage<'_>, load: Witness, name: &str) -> Result<()> {
-    let result = load.end().with_context(|| format!("the {name} clients"))?;
-    stage.figure(&format!("{name}_acked"), result.verdict.acked as f64);
-    stage.figure(&format!("{name}_longest_pause_s"), result.longest_pause.as_secs_f64());
+fn finish(ctx: &mut TestContext<'_>, load: Workload, name: &str) -> Result<()> {
+    let result = load.finish().with_context(|| format!("the {name} clients"))?;
+    ctx.record(&format!("{name}_acked"), result.report.acked as f64);
+    ctx.record(&format!("{name}_longest_pause_s"), result.longest_pause.as_secs_f64());
     Ok(())
 }
 
-fn replace_ca(stage: &Stage<'_>, ca: &str, mounted: &Path) -> Result<()> {
+fn replace_ca(ctx: &TestContext<'_>, ca: &str, mounted: &Path) -> Result<()> {
     let containers = || -> Result<Vec<Value>> {
-        Ok(stage
+        Ok(ctx
             .pods("demo")?
             .iter()
             .map(|pod| pod["status"]["containerStatuses"][0]["containerID"].clone())
             .collect())
     };
-    let (old, running) = (security(stage)?[ca]["fingerprint"].take(), containers()?);
-    stage.patch(
+    let (old, running) = (security(ctx)?[ca]["fingerprint"].take(), containers()?);
+    ctx.patch(
         CLUSTER,
         "demo",
         &json!({ "security": { ca: { "rotation": "second", "overlap": "8s" } } }),
     )?;
     for phase in ["Trusting", "Reissuing", "Stable"] {
-        until(phase, TIMEOUT, || {
-            mount(stage, "app", mounted)?;
-            Ok((security(stage)?[ca]["phase"] == phase).then_some(()))
+        wait_until(phase, TIMEOUT, || {
+            mount(ctx, "app", mounted)?;
+            Ok((security(ctx)?[ca]["phase"] == phase).then_some(()))
         })?;
-        let leader = stage.holder()?;
-        stage.kill_operator()?;
-        ensure!(security(stage)?[ca]["phase"] == phase, "the operator was killed after {phase}");
-        mount(stage, "app", mounted)?;
-        stage.until_succeeded(&leader)?;
+        let leader = ctx.lease_holder()?;
+        ctx.kill_operator()?;
+        ensure!(security(ctx)?[ca]["phase"] == phase, "the operator was killed after {phase}");
+        mount(ctx, "app", mounted)?;
+        ctx.wait_for_new_leader(&leader)?;
     }
     let old = old.as_str().context("a fingerprint")?;
-    for (pod, _) in stage.pod_uids("demo")? {
-        let path =
-            format!("/api/v1/namespaces/{}/pods/{pod}:9644/proxy/security", stage.namespace());
-        until("the old CA is no longer trusted", TIMEOUT, || {
-            Ok((!stage.api().get(&path)?.to_string().contains(old)).then_some(()))
+    for (pod, _) in ctx.pod_uids("demo")? {
+        let path = format!("/api/v1/namespaces/{}/pods/{pod}:9644/proxy/security", ctx.namespace());
+        wait_until("the old CA is no longer trusted", TIMEOUT, || {
+            Ok((!ctx.api().get(&path)?.to_string().contains(old)).then_some(()))
         })?;
     }
     ensure!(containers()? == running, "a broker was restarted");
@@ -121,10 +121,10 @@ fn replace_ca(stage: &Stage<'_>, ca: &str, mounted: &Path) -> Result<()> {
 }
 
 /// A pod that has only the public CA certificate can do nothing. One that mounts the User's Secret is the control.
-fn clients_need_credentials(stage: &Stage<'_>, image: &str) -> Result<()> {
+fn clients_need_credentials(ctx: &TestContext<'_>, image: &str) -> Result<()> {
     let tls = "--from-literal=tls=security.protocol=SSL\nssl.ca.location=/etc/klamm-user/ca.crt";
-    let ca = format!("--from-literal=ca.crt={}", stage.secret("app")?["ca.crt"]);
-    stage.kubectl(&[
+    let ca = format!("--from-literal=ca.crt={}", ctx.secret("app")?["ca.crt"]);
+    ctx.kubectl(&[
         "create",
         "secret",
         "generic",
@@ -134,29 +134,24 @@ fn clients_need_credentials(stage: &Stage<'_>, image: &str) -> Result<()> {
         "--from-literal=plaintext=",
     ])?;
     for name in ["app", "anonymous"] {
-        stage.apply(&client_pod(name, image).to_string())?;
-        stage.kubectl(&[
-            "wait",
-            "--for=condition=Ready",
-            &format!("pod/{name}"),
-            "--timeout=60s",
-        ])?;
+        ctx.apply(&client_pod(name, image).to_string())?;
+        ctx.kubectl(&["wait", "--for=condition=Ready", &format!("pod/{name}"), "--timeout=60s"])?;
     }
     let run = |pod: &str, settings: &str, port: u16, command: &str| {
         let line = format!(
             "exec {pod} -- klamm {command} --timeout 2s --command-config /etc/klamm-user/{settings} \
              -b demo-0.demo-brokers.{}.svc:{port}",
-            stage.namespace()
+            ctx.namespace()
         );
-        stage.kubectl(&line.split(' ').collect::<Vec<_>>())
+        ctx.kubectl(&line.split(' ').collect::<Vec<_>>())
     };
     let read = format!("consume {TOPIC} --count 1 --exit-at-end");
     let delete = format!("topic delete {TOPIC}");
     run("app", "librdkafka.properties", 9093, &read)?;
     ensure!(run("app", "client.properties", 9090, &read).is_err(), "a User reached port 9090");
-    let describe = || klamm_inside(stage, &["topic", "describe", TOPIC, "-o", "json"]);
+    let describe = || klamm_internal(ctx, &["topic", "describe", TOPIC, "-o", "json"]);
     let id =
-        || Ok::<_, anyhow::Error>(stage.get("topic.klamm.io", TOPIC)?["status"]["topicId"].take());
+        || Ok::<_, anyhow::Error>(ctx.get("topic.klamm.io", TOPIC)?["status"]["topicId"].take());
     let before = id()?;
     for port in 9090..=9094 {
         for settings in ["plaintext", "tls"] {

@@ -7,7 +7,7 @@ use anyhow::Result;
 use serde_json::{Value, json};
 
 use super::upgrades::{FIRST_RELEASE, from_release};
-use crate::kube::{Scenario, Stage};
+use crate::kube::{Scenario, TestContext};
 
 mod certificates;
 mod migration;
@@ -22,10 +22,10 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 pub(super) const MIGRATION: Scenario = Scenario {
     number: 80,
     name: "a released cluster is upgraded, secured and given new CAs under load, despite operator crashes",
-    limit: Duration::from_secs(1200),
+    time_limit: Duration::from_secs(1200),
     is_smoke: false,
     needs_testbed: true,
-    run: |stage| from_release(stage, FIRST_RELEASE, migration::run),
+    run: |ctx| from_release(ctx, FIRST_RELEASE, migration::run),
 };
 
 pub(super) const ALL: &[Scenario] = &[
@@ -33,7 +33,7 @@ pub(super) const ALL: &[Scenario] = &[
     Scenario {
         number: 81,
         name: "Users work with Java and librdkafka, stay within their grants, and are revoked on open connections",
-        limit: Duration::from_secs(400),
+        time_limit: Duration::from_secs(400),
         is_smoke: false,
         needs_testbed: true,
         run: users::run,
@@ -41,7 +41,7 @@ pub(super) const ALL: &[Scenario] = &[
     Scenario {
         number: 82,
         name: "a user's CA and certificate are used and reloaded, and internal TLS can be turned off again",
-        limit: Duration::from_secs(400),
+        time_limit: Duration::from_secs(400),
         is_smoke: false,
         needs_testbed: true,
         run: certificates::run,
@@ -49,7 +49,7 @@ pub(super) const ALL: &[Scenario] = &[
     Scenario {
         number: 90,
         name: "a tenant with the edit role changes and reads nothing of another tenant through any name field",
-        limit: Duration::from_secs(400),
+        time_limit: Duration::from_secs(400),
         is_smoke: true,
         needs_testbed: true,
         run: tenants::run,
@@ -57,7 +57,7 @@ pub(super) const ALL: &[Scenario] = &[
     Scenario {
         number: 91,
         name: "revoked credentials stay revoked when the Cluster is recreated, and Secrets follow their template",
-        limit: Duration::from_secs(400),
+        time_limit: Duration::from_secs(400),
         is_smoke: true,
         needs_testbed: true,
         run: recreation::run,
@@ -65,18 +65,18 @@ pub(super) const ALL: &[Scenario] = &[
 ];
 
 /// Applies a User of the Cluster `demo`.
-fn apply_user(stage: &Stage<'_>, name: &str, type_: &str, mut spec: Value) -> Result<()> {
+fn apply_user(ctx: &TestContext<'_>, name: &str, type_: &str, mut spec: Value) -> Result<()> {
     spec["clusterRef"]["name"] = json!("demo");
     spec["authentication"] = json!({ "type": type_ });
     let user = json!({
         "apiVersion": "klamm.io/v1alpha1", "kind": "User", "metadata": { "name": name }, "spec": spec,
     });
-    stage.apply(&user.to_string()).map(drop)
+    ctx.apply(&user.to_string()).map(drop)
 }
 
 /// Copies a Secret into a directory, as the kubelet does. `keystore.pem` has certificate and key in one atomic file.
-fn mount(stage: &Stage<'_>, secret: &str, dir: &Path) -> Result<()> {
-    let mut files = stage.secret(secret)?;
+fn mount(ctx: &TestContext<'_>, secret: &str, dir: &Path) -> Result<()> {
+    let mut files = ctx.secret(secret)?;
     if let Some(key) = files.get("tls.key") {
         files.insert("keystore.pem".to_owned(), format!("{}{key}", files["tls.crt"]));
     }

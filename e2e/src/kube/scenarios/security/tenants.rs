@@ -6,25 +6,29 @@ use crds::names::{EACH, FIELDS, NameField, Target};
 use serde_json::{Value, json};
 
 use super::TIMEOUT;
-use crate::kube::Stage;
-use crate::kube::scenarios::{cluster_with, klamm_inside};
-use crate::kube::stage::{condition, until};
+use crate::kube::TestContext;
+use crate::kube::context::{condition, wait_until};
+use crate::kube::scenarios::{cluster_with, klamm_internal};
 
 /// Each is a topic that accepts dead letters, a group and, with `-value`, a subject. Only the first has resources.
 const VICTIMS: [&str; 2] = ["dlq.a.declared", "dlq.a.undeclared"];
 const TENANT: &str = "tenant-b";
 
-pub(super) fn run(stage: &mut Stage<'_>) -> Result<()> {
-    let (owner, intruder) = (stage.beside("a")?, stage.beside("b")?);
-    let result = attempt_all(stage, &owner, &intruder);
+pub(super) fn run(ctx: &mut TestContext<'_>) -> Result<()> {
+    let (owner, intruder) = (ctx.sibling("a")?, ctx.sibling("b")?);
+    let result = attempt_all(ctx, &owner, &intruder);
     let count = result.and_then(|count| intruder.close().and(owner.close()).map(|()| count))?;
-    stage.figure("attempts", count as f64);
+    ctx.record("attempts", count as f64);
     Ok(())
 }
 
-fn attempt_all(stage: &Stage<'_>, owner: &Stage<'_>, intruder: &Stage<'_>) -> Result<usize> {
-    set_up(stage, owner, intruder)?;
-    let before = observe(stage)?;
+fn attempt_all(
+    ctx: &TestContext<'_>,
+    owner: &TestContext<'_>,
+    intruder: &TestContext<'_>,
+) -> Result<usize> {
+    set_up(ctx, owner, intruder)?;
+    let before = observe(ctx)?;
     intruder.kubectl(&["create", "rolebinding", TENANT, "--clusterrole=edit", "--user", TENANT])?;
     let mut items = Vec::new();
     for (index, field) in FIELDS.iter().enumerate() {
@@ -34,31 +38,31 @@ fn attempt_all(stage: &Stage<'_>, owner: &Stage<'_>, intruder: &Stage<'_>) -> Re
             [("declared", VICTIMS[0]), ("undeclared", VICTIMS[1]), ("control", &control)]
         {
             let suffix = if field.target == Target::Subject { "-value" } else { "" };
-            let mut spec = harmful_spec(field)?;
+            let mut spec = destructive_spec(field)?;
             set(&mut spec, field.path, &format!("{name}{suffix}"));
-            items.push(object(stage, field.kind, &format!("b.{index}.{variant}"), spec));
+            items.push(object(ctx, field.kind, &format!("b.{index}.{variant}"), spec));
         }
     }
     let list = json!({ "apiVersion": "v1", "kind": "List", "items": items }).to_string();
     let apply = ["-n", intruder.namespace(), "--as", TENANT, "apply", "-f", "-"];
-    stage.site().kubectl_with(&apply, &list)?;
+    ctx.env().kubectl_with_input(&apply, &list)?;
 
-    let settled = until("every resource has a verdict", TIMEOUT, || {
-        let found =
-            stage.site().json(&["-n", intruder.namespace(), "get", "klamm"])?["items"].take();
-        let found: Vec<Value> = serde_json::from_value(found)?;
+    let settled = wait_until("every resource has a verdict", TIMEOUT, || {
+        let resources =
+            ctx.env().json(&["-n", intruder.namespace(), "get", "klamm"])?["items"].take();
+        let resources: Vec<Value> = serde_json::from_value(resources)?;
         let is_pending = |it: &Value| {
             let reason = condition(it, "Ready")["reason"].as_str();
             reason.is_none_or(|it| ["Syncing", "ClusterNotReady"].contains(&it))
         };
-        Ok((!found.iter().any(is_pending)).then_some(found))
+        Ok((!resources.iter().any(is_pending)).then_some(resources))
     })?;
     ensure!(settled.len() == items.len(), "{} resources of {}", settled.len(), items.len());
     for resource in &settled {
         let is_control =
             resource["metadata"]["name"].as_str().is_some_and(|it| it.ends_with("control"));
-        let is_refused = condition(resource, "Ready")["reason"] == "GrantExceeded";
-        ensure!(is_refused != is_control, "{resource:#}");
+        let is_rejected = condition(resource, "Ready")["reason"] == "GrantExceeded";
+        ensure!(is_rejected != is_control, "{resource:#}");
         let revealed =
             ["topicId", "partitions", "state", "lag", "lastReset", "id", "compatibility"];
         ensure!(
@@ -66,21 +70,25 @@ fn attempt_all(stage: &Stage<'_>, owner: &Stage<'_>, intruder: &Stage<'_>) -> Re
             "{resource:#}"
         );
     }
-    let acls = klamm_inside(stage, &["acl", "list"])?;
+    let acls = klamm_internal(ctx, &["acl", "list"])?;
     ensure!(acls.contains("dlq.b.") && !acls.contains("dlq.a."), "{acls}");
-    ensure!(observe(stage)? == before, "applying changed {before:#?} to {:#?}", observe(stage)?);
+    ensure!(observe(ctx)? == before, "applying changed {before:#?} to {:#?}", observe(ctx)?);
     intruder.kubectl(&["--as", TENANT, "delete", "klt,klg,kls,klu", "--all", "--timeout=90s"])?;
-    ensure!(observe(stage)? == before, "deleting changed {before:#?} to {:#?}", observe(stage)?);
+    ensure!(observe(ctx)? == before, "deleting changed {before:#?} to {:#?}", observe(ctx)?);
     owner.kubectl(&["wait", "--for=condition=Ready", "klamm", "--all", "--timeout=10s"])?;
     Ok(FIELDS.len() * VICTIMS.len())
 }
 
-fn object(stage: &Stage<'_>, kind: Kind, name: &str, mut spec: Value) -> Value {
-    spec["clusterRef"] = json!({ "name": "demo", "namespace": stage.namespace() });
+fn object(ctx: &TestContext<'_>, kind: Kind, name: &str, mut spec: Value) -> Value {
+    spec["clusterRef"] = json!({ "name": "demo", "namespace": ctx.namespace() });
     json!({ "apiVersion": crds::API_VERSION, "kind": kind.as_str(), "metadata": { "name": name }, "spec": spec })
 }
 
-fn set_up(stage: &Stage<'_>, owner: &Stage<'_>, intruder: &Stage<'_>) -> Result<()> {
+fn set_up(
+    ctx: &TestContext<'_>,
+    owner: &TestContext<'_>,
+    intruder: &TestContext<'_>,
+) -> Result<()> {
     let fields = format!(
         "schemaRegistry: {{}}, allowedNamespaces: {{from: All}}, \
          listeners: [{{name: client, port: 9092, authentication: {{type: SCRAM}}}}], \
@@ -89,8 +97,8 @@ fn set_up(stage: &Stage<'_>, owner: &Stage<'_>, intruder: &Stage<'_>) -> Result<
         owner.namespace(),
         intruder.namespace()
     );
-    stage.apply(&cluster_with(1, &fields))?;
-    stage.until_ready("cluster.klamm.io", "demo", "True Available", TIMEOUT)?;
+    ctx.apply(&cluster_with(1, &fields))?;
+    ctx.wait_for_ready("cluster.klamm.io", "demo", "True Available", TIMEOUT)?;
     let (schema, records) = (tempfile::NamedTempFile::new()?, tempfile::NamedTempFile::new()?);
     std::fs::write(&schema, "\"long\"")?;
     std::fs::write(&records, "first\nsecond\n")?;
@@ -101,7 +109,7 @@ fn set_up(stage: &Stage<'_>, owner: &Stage<'_>, intruder: &Stage<'_>) -> Result<
             format!("consume {name} -g {name} -c 1"),
             format!("schema register {name}-value {} --type avro", schema.path().display()),
         ] {
-            klamm_inside(stage, &command.split(' ').collect::<Vec<_>>())?;
+            klamm_internal(ctx, &command.split(' ').collect::<Vec<_>>())?;
         }
     }
     let subject = format!("{}-value", VICTIMS[0]);
@@ -110,13 +118,13 @@ fn set_up(stage: &Stage<'_>, owner: &Stage<'_>, intruder: &Stage<'_>) -> Result<
         (Kind::ConsumerGroup, json!({})),
         (Kind::Schema, json!({ "subject": subject, "schema": "\"long\"" })),
     ] {
-        owner.apply(&object(stage, kind, VICTIMS[0], spec).to_string())?;
+        owner.apply(&object(ctx, kind, VICTIMS[0], spec).to_string())?;
     }
     owner.kubectl(&["wait", "--for=condition=Ready", "klamm", "--all", "--timeout=60s"]).map(drop)
 }
 
 /// Everything about the owner's objects that a resource could change.
-fn observe(stage: &Stage<'_>) -> Result<Vec<String>> {
+fn observe(ctx: &TestContext<'_>) -> Result<Vec<String>> {
     let commands = VICTIMS.into_iter().flat_map(|name| {
         [
             format!("topic describe {name} -o json"),
@@ -125,11 +133,11 @@ fn observe(stage: &Stage<'_>) -> Result<Vec<String>> {
             format!("schema list {name}-value -o json"),
         ]
     });
-    commands.map(|it| klamm_inside(stage, &it.split(' ').collect::<Vec<_>>()).context(it)).collect()
+    commands.map(|it| klamm_internal(ctx, &it.split(' ').collect::<Vec<_>>()).context(it)).collect()
 }
 
 /// A spec that changes its object as much as the kind can, and deletes it with the resource.
-fn harmful_spec(field: &NameField) -> Result<Value> {
+fn destructive_spec(field: &NameField) -> Result<Value> {
     Ok(match (field.kind, field.path[0]) {
         (Kind::Topic, _) => json!({ "partitions": 2, "configPolicy": "Strict" }),
         (Kind::ConsumerGroup, "queue") => json!({ "deletionPolicy": "DeleteGroup" }),

@@ -9,62 +9,67 @@ use serde_json::json;
 use super::{CLUSTER, TIMEOUT, USER, apply_user, mount};
 use crate::cache;
 use crate::kafka::Kafka;
-use crate::kube::Stage;
-use crate::kube::scenarios::pages::Person;
+use crate::kube::TestContext;
+use crate::kube::context::wait_until;
+use crate::kube::scenarios::runbooks::KubectlSession;
 use crate::kube::scenarios::{cluster, topic};
-use crate::kube::stage::until;
 use crate::process::Process;
 
-pub(super) fn run(stage: &mut Stage<'_>) -> Result<()> {
+pub(super) fn run(ctx: &mut TestContext<'_>) -> Result<()> {
     let secured = "spec: {authorization: {}, listeners: [\
                    {name: scram, port: 9092, tls: true, authentication: {type: SCRAM}}, \
                    {name: mutual, port: 9093, type: NodePort, tls: true, authentication: {type: TLS}}], ";
-    stage.apply(
+    ctx.apply(
         &(cluster("demo", 1).replace("spec: {", secured)
             + &topic("orders", "")
             + &topic("private", "")),
     )?;
-    stage.until_condition(CLUSTER, "demo", "Secured", "True")?;
-    stage.until_ready("topic.klamm.io", "orders", "True", TIMEOUT)?;
-    let person = Person::new(stage)?;
-    person
-        .does("for topic in orders private; do echo first | kubectl klamm produce $topic; done")?;
-    person.does(
+    ctx.wait_for_condition(CLUSTER, "demo", "Secured", "True")?;
+    ctx.wait_for_ready("topic.klamm.io", "orders", "True", TIMEOUT)?;
+    let session = KubectlSession::new(ctx)?;
+    session
+        .run("for topic in orders private; do echo first | kubectl klamm produce $topic; done")?;
+    session.run(
         "kubectl exec demo-0 -- klamm cluster brokers -b 127.0.0.1:9090 \
          --command-config /etc/klamm-tls/admin.properties",
     )?;
     for (type_, key) in [("SCRAM", "password"), ("TLS", "tls.key")] {
-        lifecycle(stage, &person, type_, key).context(type_)?;
+        lifecycle(ctx, &session, type_, key).context(type_)?;
     }
-    let tenant = stage.beside("tenant")?;
-    let result = another_namespace(stage, &tenant, &person);
+    let tenant = ctx.sibling("tenant")?;
+    let result = another_namespace(ctx, &tenant, &session);
     result.and(tenant.close())
 }
 
-fn kcat(stage: &Stage<'_>, dir: &Path) -> Command {
-    let mut command = stage.site().command("kcat");
+fn kcat(ctx: &TestContext<'_>, dir: &Path) -> Command {
+    let mut command = ctx.env().command("kcat");
     command.arg("-F").arg(dir.join("librdkafka.properties")).args(["-C", "-u", "-m", "3"]);
     command
 }
 
-fn can_read(stage: &Stage<'_>, dir: &Path, topic: &str) -> bool {
-    cache::run(kcat(stage, dir).args(["-e", "-t", topic])).is_ok_and(|it| it.contains("first"))
+fn can_read(ctx: &TestContext<'_>, dir: &Path, topic: &str) -> bool {
+    cache::run(kcat(ctx, dir).args(["-e", "-t", topic])).is_ok_and(|it| it.contains("first"))
 }
 
-fn lifecycle(stage: &Stage<'_>, person: &Person<'_>, type_: &str, key: &str) -> Result<()> {
+fn lifecycle(
+    ctx: &TestContext<'_>,
+    session: &KubectlSession<'_>,
+    type_: &str,
+    key: &str,
+) -> Result<()> {
     let (dir, name) = (tempfile::tempdir()?, type_.to_lowercase());
     let dir = dir.path();
     apply_user(
-        stage,
+        ctx,
         &name,
         type_,
         json!({ "mountPath": dir, "consumer": { "topics": ["orders"] } }),
     )?;
-    stage.until_ready(USER, &name, "True", TIMEOUT)?;
-    mount(stage, &name, dir)?;
-    let secret = stage.secret(&name)?;
+    ctx.wait_for_ready(USER, &name, "True", TIMEOUT)?;
+    mount(ctx, &name, dir)?;
+    let secret = ctx.secret(&name)?;
     let kafka = Kafka::find()?.context("Java and Maven are needed")?;
-    let mut java = stage.site().command("java");
+    let mut java = ctx.env().command("java");
     java.args(["-XX:TieredStopAtLevel=1", "-cp"])
         .arg(kafka.classpath())
         .args(["org.apache.kafka.tools.TopicCommand", "--list"]);
@@ -73,61 +78,70 @@ fn lifecycle(stage: &Stage<'_>, person: &Person<'_>, type_: &str, key: &str) -> 
     let listed = cache::run(&mut java)?;
     ensure!(listed.contains("orders") && !listed.contains("private"), "{listed}");
 
-    let report = person
-        .does("cd $HOME; rm -f *.gz; kubectl klamm report; tar -xzOf *.gz; kubectl klamm status")?;
+    let report = session
+        .run("cd $HOME; rm -f *.gz; kubectl klamm report; tar -xzOf *.gz; kubectl klamm status")?;
     let value = secret[key].lines().find(|line| !line.starts_with('-')).context("a credential")?;
     ensure!(report.contains("\"principal\""), "the report lacks the User");
     ensure!(!report.contains(value), "the report contains the credential");
 
     let rotate = || {
-        stage.patch(USER, &name, &json!({ "authentication": { "rotation": "second" } }))?;
-        stage.until_ready(USER, &name, "True", TIMEOUT).map(drop)
+        ctx.patch(USER, &name, &json!({ "authentication": { "rotation": "second" } }))?;
+        ctx.wait_for_ready(USER, &name, "True", TIMEOUT).map(drop)
     };
-    revokes(stage, dir, rotate).context("rotation")?;
-    mount(stage, &name, dir)?;
+    check_revocation(ctx, dir, rotate).context("rotation")?;
+    mount(ctx, &name, dir)?;
     // A namespace's deletion may remove the Secret first.
-    let delete = || {
-        stage.kubectl(&["delete", &format!("secret/{name}"), &format!("{USER}/{name}")]).map(drop)
-    };
-    revokes(stage, dir, delete).context("deletion")
+    let delete =
+        || ctx.kubectl(&["delete", &format!("secret/{name}"), &format!("{USER}/{name}")]).map(drop);
+    check_revocation(ctx, dir, delete).context("deletion")
 }
 
 /// Checks that `change` disconnects a running consumer and refuses new ones.
-fn revokes(stage: &Stage<'_>, dir: &Path, change: impl FnOnce() -> Result<()>) -> Result<()> {
+fn check_revocation(
+    ctx: &TestContext<'_>,
+    dir: &Path,
+    change: impl FnOnce() -> Result<()>,
+) -> Result<()> {
     let mut consumer =
-        Process::<()>::start("kcat", kcat(stage, dir).args(["-t", "orders"]), |_| None)?;
-    until("the consumer reads", TIMEOUT, || Ok(consumer.notes().contains("first").then_some(())))
-        .with_context(|| consumer.notes())?;
+        Process::<()>::start("kcat", kcat(ctx, dir).args(["-t", "orders"]), |_| None)?;
+    wait_until("the consumer reads", TIMEOUT, || {
+        Ok(consumer.recent_output().contains("first").then_some(()))
+    })
+    .with_context(|| consumer.recent_output())?;
     change()?;
     consumer.wait(TIMEOUT)?;
-    let is_refused = || Ok(cache::run(kcat(stage, dir).arg("-L")).is_err().then_some(()));
-    until("the credential is refused", TIMEOUT, is_refused)
+    let is_rejected = || Ok(cache::run(kcat(ctx, dir).arg("-L")).is_err().then_some(()));
+    wait_until("the credential is refused", TIMEOUT, is_rejected)
 }
 
-fn another_namespace(stage: &Stage<'_>, tenant: &Stage<'_>, person: &Person<'_>) -> Result<()> {
+fn another_namespace(
+    ctx: &TestContext<'_>,
+    tenant: &TestContext<'_>,
+    session: &KubectlSession<'_>,
+) -> Result<()> {
     let dir = tempfile::tempdir()?;
     let spec = json!({
-        "clusterRef": { "namespace": stage.namespace() }, "mountPath": dir.path(),
+        "clusterRef": { "namespace": ctx.namespace() }, "mountPath": dir.path(),
         "consumer": { "topics": ["orders", "private"] },
     });
-    stage.patch(CLUSTER, "demo", &json!({ "allowedNamespaces": { "from": "All" } }))?;
+    ctx.patch(CLUSTER, "demo", &json!({ "allowedNamespaces": { "from": "All" } }))?;
     apply_user(tenant, "app", "SCRAM", spec)?;
-    tenant.until_ready(USER, "app", "False NamespaceNotAllowed", TIMEOUT)?;
+    tenant.wait_for_ready(USER, "app", "False NamespaceNotAllowed", TIMEOUT)?;
     ensure!(tenant.secret("app").is_err(), "a namespace without a grant got a credential");
     let grant = json!({
         "name": tenant.namespace(), "readTopics": ["orders"], "quotas": { "consumerByteRate": "1M" },
     });
-    stage.patch(CLUSTER, "demo", &json!({ "authorization": { "namespaces": [grant] } }))?;
-    tenant.until_ready(USER, "app", "False GrantExceeded", TIMEOUT)?;
+    ctx.patch(CLUSTER, "demo", &json!({ "authorization": { "namespaces": [grant] } }))?;
+    tenant.wait_for_ready(USER, "app", "False GrantExceeded", TIMEOUT)?;
     mount(tenant, "app", dir.path())?;
-    ensure!(can_read(stage, dir.path(), "orders") && !can_read(stage, dir.path(), "private"));
-    let quotas = person.does("kubectl klamm quota list -o json")?;
+    ensure!(can_read(ctx, dir.path(), "orders") && !can_read(ctx, dir.path(), "private"));
+    let quotas = session.run("kubectl klamm quota list -o json")?;
     ensure!(quotas.contains("1000000"), "{quotas}");
-    revokes(stage, dir.path(), || {
-        stage.patch(CLUSTER, "demo", &json!({ "allowedNamespaces": { "from": "Same" } }))
+    check_revocation(ctx, dir.path(), || {
+        ctx.patch(CLUSTER, "demo", &json!({ "allowedNamespaces": { "from": "Same" } }))
     })?;
-    tenant.until_ready(USER, "app", "False NamespaceNotAllowed", TIMEOUT)?;
-    let left = person.does("for kind in user acl quota; do kubectl klamm $kind list; done")?;
-    ensure!(!left.contains(tenant.namespace()), "{left}");
+    tenant.wait_for_ready(USER, "app", "False NamespaceNotAllowed", TIMEOUT)?;
+    let leftovers = session.run("for kind in user acl quota; do kubectl klamm $kind list; done")?;
+    ensure!(!leftovers.contains(tenant.namespace()), "{leftovers}");
     Ok(())
 }

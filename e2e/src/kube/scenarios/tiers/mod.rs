@@ -8,23 +8,23 @@ use anyhow::{Context, Result};
 use serde_json::Value;
 use tempfile::NamedTempFile;
 
-use super::super::stage::until;
+use super::super::context::wait_until;
 use super::super::store::Store;
-use super::super::{Scenario, Stage};
-use super::{cluster, klamm, klamm_inside};
+use super::super::{Scenario, TestContext};
+use super::{cluster, klamm, klamm_internal};
 
-mod identity;
-mod mistakes;
+mod instance_role;
+mod misconfiguration;
 mod outage;
 mod reads;
 mod restore;
-mod role;
+mod web_identity;
 
 pub(super) const ALL: &[Scenario] = &[
     Scenario {
         number: 34,
         name: "records that only the bucket has are read like others, while its keys are replaced and a disk is lost",
-        limit: Duration::from_secs(500),
+        time_limit: Duration::from_secs(500),
         is_smoke: false,
         needs_testbed: true,
         run: reads::run,
@@ -32,7 +32,7 @@ pub(super) const ALL: &[Scenario] = &[
     Scenario {
         number: 35,
         name: "the bucket is away for ten minutes: producers go on until disks are full, and nothing is lost",
-        limit: Duration::from_secs(1200),
+        time_limit: Duration::from_secs(1200),
         is_smoke: false,
         needs_testbed: true,
         run: outage::run,
@@ -40,7 +40,7 @@ pub(super) const ALL: &[Scenario] = &[
     Scenario {
         number: 36,
         name: "all disks are lost, and the cluster comes back from the bucket; one that lives on leaves it to the next",
-        limit: Duration::from_secs(1200),
+        time_limit: Duration::from_secs(1200),
         is_smoke: false,
         needs_testbed: true,
         run: restore::run,
@@ -48,43 +48,43 @@ pub(super) const ALL: &[Scenario] = &[
     Scenario {
         number: 69,
         name: "whatever is wrong with a bucket, a condition and a log line say what, and what to do, which helps",
-        limit: Duration::from_secs(1200),
+        time_limit: Duration::from_secs(1200),
         is_smoke: false,
         needs_testbed: true,
-        run: mistakes::run,
+        run: misconfiguration::run,
     },
     Scenario {
         number: 70,
         name: "brokers without keys are who their machine is",
-        limit: Duration::from_secs(240),
+        time_limit: Duration::from_secs(240),
         is_smoke: false,
         needs_testbed: true,
-        run: role::run,
+        run: instance_role::run,
     },
     Scenario {
         number: 74,
         name: "brokers without keys get some for the token of their ServiceAccount",
-        limit: Duration::from_secs(240),
+        time_limit: Duration::from_secs(240),
         is_smoke: false,
         needs_testbed: true,
-        run: identity::run,
+        run: web_identity::run,
     },
 ];
 
 const KIND: &str = "cluster.klamm.io";
-const READY: Duration = Duration::from_secs(90);
+const READY_TIMEOUT: Duration = Duration::from_secs(90);
 /// How long it may take until a Secret or a ConfigMap has come to the pods, and brokers have used it.
-const TOLD: Duration = Duration::from_secs(120);
+const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Starts a store that is there as long as the stage is.
-pub(super) fn open(stage: &mut Stage<'_>) -> Result<Arc<Store>> {
-    let store = Arc::new(Store::open(stage.site())?);
-    stage.keep(Arc::clone(&store));
+pub(super) fn start_store(ctx: &mut TestContext<'_>) -> Result<Arc<Store>> {
+    let store = Arc::new(Store::open(ctx.env())?);
+    ctx.keep_alive(Arc::clone(&store));
     Ok(store)
 }
 
 /// A Cluster of so many brokers with this `tieredStorage`. What is `lag` old is in the bucket, and soon nowhere else.
-pub(super) fn tiered(name: &str, brokers: u8, storage: &str, lag: Duration) -> String {
+pub(super) fn tiered_cluster(name: &str, brokers: u8, storage: &str, lag: Duration) -> String {
     let spec = format!("spec: {{tieredStorage: {{{storage}}}, ");
     let config = format!(
         "config: {{klamm.remote.copy.max.lag.ms: \"{}\", log.local.retention.bytes: \"1\", \
@@ -95,39 +95,47 @@ pub(super) fn tiered(name: &str, brokers: u8, storage: &str, lag: Duration) -> S
 }
 
 /// A file of so many lines, each so long.
-pub(super) fn lines(count: usize, bytes: usize) -> Result<NamedTempFile> {
+pub(super) fn lines_file(count: usize, bytes: usize) -> Result<NamedTempFile> {
     let mut file = NamedTempFile::new()?;
     file.write_all(("x".repeat(bytes - 1) + "\n").repeat(count).as_bytes())?;
     Ok(file)
 }
 
 /// Writes the lines of a file to a topic of the Cluster `demo`.
-pub(super) fn produce(stage: &Stage<'_>, topic: &str, lines: &NamedTempFile) -> Result<()> {
+pub(super) fn produce(ctx: &TestContext<'_>, topic: &str, lines: &NamedTempFile) -> Result<()> {
     let path = lines.path().display().to_string();
-    klamm(stage, &["produce", topic, "--file", &path]).map(drop)
+    klamm(ctx, &["produce", topic, "--file", &path]).map(drop)
 }
 
 /// How many records of a topic of the Cluster `demo` are in the bucket alone.
-fn alone(stage: &Stage<'_>, topic: &str) -> Result<i64> {
-    let said = klamm_inside(stage, &["tier", "status", topic, "-o", "json"])?;
-    let found: Value = serde_json::from_str(&said).with_context(|| said.clone())?;
-    Ok(found["topics"][topic]["bucket"].as_i64().unwrap_or(0))
+fn remote_only_records(ctx: &TestContext<'_>, topic: &str) -> Result<i64> {
+    let output = klamm_internal(ctx, &["tier", "status", topic, "-o", "json"])?;
+    let status: Value = serde_json::from_str(&output).with_context(|| output.clone())?;
+    Ok(status["topics"][topic]["bucket"].as_i64().unwrap_or(0))
 }
 
 /// Waits until the bucket alone has more records of a topic than this; says how many.
-pub(super) fn until_alone(stage: &Stage<'_>, topic: &str, more_than: i64) -> Result<i64> {
-    until("old records are in the bucket alone", TOLD, || {
+pub(super) fn wait_for_remote_only(
+    ctx: &TestContext<'_>,
+    topic: &str,
+    more_than: i64,
+) -> Result<i64> {
+    wait_until("old records are in the bucket alone", PROPAGATION_TIMEOUT, || {
         // Whoever is asked may be away just now.
-        Ok(alone(stage, topic).ok().filter(|count| *count > more_than))
+        Ok(remote_only_records(ctx, topic).ok().filter(|count| *count > more_than))
     })
 }
 
 /// Waits until a Cluster says all of this of its bucket.
-fn until_told(stage: &Stage<'_>, cluster: &str, words: &[&str]) -> Result<()> {
-    let said = || stage.whole_condition(KIND, cluster, "TieredStorageReady");
-    until(&format!("{cluster} says {words:?}"), TOLD, || {
-        let said = said()?;
-        Ok(words.iter().all(|word| said.contains(*word)).then_some(()))
+fn wait_for_bucket_condition(
+    ctx: &TestContext<'_>,
+    cluster: &str,
+    expected: &[&str],
+) -> Result<()> {
+    let condition = || ctx.condition_with_message(KIND, cluster, "TieredStorageReady");
+    wait_until(&format!("{cluster} says {expected:?}"), PROPAGATION_TIMEOUT, || {
+        let condition = condition()?;
+        Ok(expected.iter().all(|text| condition.contains(*text)).then_some(()))
     })
-    .with_context(|| format!("it says {:?}", said()))
+    .with_context(|| format!("it says {:?}", condition()))
 }

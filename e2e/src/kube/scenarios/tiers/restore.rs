@@ -7,103 +7,114 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 
-use super::super::pages::Person;
+use super::super::runbooks::KubectlSession;
 use super::super::{klamm, topic};
-use super::{KIND, READY, lines, open, produce, tiered, until_told};
-use crate::history::{Said, Sending, Value};
-use crate::kube::Stage;
+use super::{
+    KIND, READY_TIMEOUT, lines_file, produce, start_store, tiered_cluster,
+    wait_for_bucket_condition,
+};
+use crate::history::{HistoryEvent, ProducerOptions, Value};
+use crate::kube::TestContext;
 use crate::kube::store::Store;
-use crate::kube::witness::{self, Witness, historian};
+use crate::kube::workload::{self, Workload, history_client};
 use crate::process::Process;
 use crate::s3::OWNER;
 
 /// The topic whose records are compared, and who writes them.
 const LEDGER: &str = "ledger";
-const SENDING: Sending = Sending { producer: 9, rate: 300, is_safe: true };
+const PRODUCER: ProducerOptions = ProducerOptions { producer: 9, rate: 300, acks_all: true };
 /// How old a record may be that is lost, as it is declared; and how long the copy may take that it was waiting for.
-const LAG: Duration = Duration::from_secs(20);
-const COPY: Duration = Duration::from_secs(10);
+const COPY_LAG: Duration = Duration::from_secs(20);
+const UPLOAD_TIME: Duration = Duration::from_secs(10);
 /// After so long the bucket knows what the cluster has decided, and where groups are.
-const NOTED: Duration = Duration::from_secs(100);
-const RESTORED: Duration = Duration::from_secs(180);
+const BACKUP_TIME: Duration = Duration::from_secs(100);
+const RESTORE_TIMEOUT: Duration = Duration::from_secs(180);
 /// How long all that was written may take to be read.
-const READ: Duration = Duration::from_secs(90);
+const READ_TIMEOUT: Duration = Duration::from_secs(90);
 /// How long a client may wait while nothing happens to its brokers.
 const PAUSE_MAX: Duration = Duration::from_secs(2);
 
-pub(super) fn run(stage: &mut Stage<'_>) -> Result<()> {
-    let store = open(stage)?;
-    Store::give_keys(stage, OWNER)?;
-    witness::prepare_with(stage, &tiered("demo", 3, &store.declared(), LAG))?;
-    let wide = "partitions: 12, replicas: 3, config: {min.insync.replicas: \"2\"}";
-    stage.apply(&(topic(LEDGER, wide) + &topic("orders", "partitions: 3, replicas: 3")))?;
-    topics_are_ready(stage)?;
-    let id = cluster_id(stage)?;
-    produce(stage, "orders", &lines(30, 10)?)?;
-    reads(stage, 20, &["--count", "20"])?;
+pub(super) fn run(ctx: &mut TestContext<'_>) -> Result<()> {
+    let store = start_store(ctx)?;
+    Store::set_credentials(ctx, OWNER)?;
+    workload::prepare_with(ctx, &tiered_cluster("demo", 3, &store.spec_fields(), COPY_LAG))?;
+    let topic_spec = "partitions: 12, replicas: 3, config: {min.insync.replicas: \"2\"}";
+    ctx.apply(&(topic(LEDGER, topic_spec) + &topic("orders", "partitions: 3, replicas: 3")))?;
+    wait_for_topics(ctx)?;
+    let id = cluster_id(ctx)?;
+    produce(ctx, "orders", &lines_file(30, 10)?)?;
+    check_consumed(ctx, 20, &["--count", "20"])?;
 
-    let mut writer = historian(stage, LEDGER)?.send(SENDING)?;
-    sleep(NOTED);
+    let mut writer = history_client(ctx, LEDGER)?.start_producer(PRODUCER)?;
+    sleep(BACKUP_TIME);
     // All disks go, with all that is on them.
-    Person::new(stage)?.follows("restore.md", &[])?;
+    KubectlSession::new(ctx)?.run_page("restore.md", &[])?;
     writer.kill()?;
-    writer.wait(READ)?;
-    let written = said(&writer);
-    stage.apply(&restored(&store, &id))?;
-    let took = stage.until_ready(KIND, "demo", "True", RESTORED)?;
-    topics_are_ready(stage)?;
-    ensure!(cluster_id(stage)? == id, "it is another cluster");
-    let lost = lost(&written, &log(stage)?)?;
-    reads(stage, 10, &["--exit-at-end"])?;
-    let logs = stage.kubectl(&["logs", "-l", "klamm.io/cluster=demo", "--tail=-1"])?;
+    writer.wait(READ_TIMEOUT)?;
+    let written = take_events(&writer);
+    ctx.apply(&restored_cluster(&store, &id))?;
+    let elapsed = ctx.wait_for_ready(KIND, "demo", "True", RESTORE_TIMEOUT)?;
+    wait_for_topics(ctx)?;
+    ensure!(cluster_id(ctx)? == id, "it is another cluster");
+    let lost = loss_window(&written, &read_ledger(ctx)?)?;
+    check_consumed(ctx, 10, &["--exit-at-end"])?;
+    let logs = ctx.kubectl(&["logs", "-l", "klamm.io/cluster=demo", "--tail=-1"])?;
     ensure!(logs.contains("restored a topic from the bucket"), "nobody says what is back");
-    stage.figure("restored_s", took.as_secs_f64());
-    stage.figure("lost_s", lost.as_secs_f64());
-    ensure!(lost <= LAG + COPY, "what had come within {lost:?} is lost");
+    ctx.record("restored_s", elapsed.as_secs_f64());
+    ctx.record("lost_s", lost.as_secs_f64());
+    ensure!(lost <= COPY_LAG + UPLOAD_TIME, "what had come within {lost:?} is lost");
 
-    let witness = Witness::begin(stage)?;
-    sleep(NOTED);
-    let other = stage.beside("other")?;
-    let taken = is_taken_over(stage, &other, &restored(&store, &id));
+    let workload = Workload::start(ctx)?;
+    sleep(BACKUP_TIME);
+    let other = ctx.sibling("other")?;
+    let result = check_takeover(ctx, &other, &restored_cluster(&store, &id));
     other.close()?;
-    taken.context("by another cluster")?;
-    witness.end_within(stage, PAUSE_MAX)
+    result.context("by another cluster")?;
+    workload.finish_within(ctx, PAUSE_MAX)
 }
 
 /// The Cluster, to begin with what is in the bucket.
-fn restored(store: &Store, id: &str) -> String {
+fn restored_cluster(store: &Store, id: &str) -> String {
     let bootstrap = format!("spec: {{bootstrap: {{fromBucket: {{clusterId: \"{id}\"}}}}, ");
-    tiered("demo", 3, &store.declared(), LAG).replace("spec: {", &bootstrap)
+    tiered_cluster("demo", 3, &store.spec_fields(), COPY_LAG).replace("spec: {", &bootstrap)
 }
 
-fn topics_are_ready(stage: &Stage<'_>) -> Result<()> {
+fn wait_for_topics(ctx: &TestContext<'_>) -> Result<()> {
     for name in [LEDGER, "orders"] {
-        stage.until_ready("topic.klamm.io", name, "True", READY)?;
+        ctx.wait_for_ready("topic.klamm.io", name, "True", READY_TIMEOUT)?;
     }
     Ok(())
 }
 
-fn cluster_id(stage: &Stage<'_>) -> Result<String> {
-    let found = stage.get(KIND, "demo")?;
-    Ok(found["status"]["clusterId"].as_str().context("it has an id")?.to_owned())
+fn cluster_id(ctx: &TestContext<'_>) -> Result<String> {
+    let object = ctx.get(KIND, "demo")?;
+    Ok(object["status"]["clusterId"].as_str().context("it has an id")?.to_owned())
 }
 
 /// A group reads so many orders, and goes on behind them the next time.
-fn reads(stage: &Stage<'_>, count: usize, how: &[&str]) -> Result<()> {
+fn check_consumed(ctx: &TestContext<'_>, count: usize, extra_args: &[&str]) -> Result<()> {
     let consume = ["consume", "orders", "--group", "billing"];
-    let read = klamm(stage, &[&consume[..], how].concat())?.lines().count();
+    let read = klamm(ctx, &[&consume[..], extra_args].concat())?.lines().count();
     ensure!(read == count, "the group has read {read} records, not {count}");
     Ok(())
 }
 
 /// Another cluster begins with what is in the bucket, while the one whose it was lives on.
-fn is_taken_over(stage: &Stage<'_>, other: &Stage<'_>, declared: &str) -> Result<()> {
-    Store::give_keys(other, OWNER)?;
-    other.apply(declared)?;
-    other.until_ready(KIND, "demo", "True", RESTORED)?;
-    ensure!(log(other)? == log(stage)?, "it has other records");
-    until_told(stage, "demo", &["False BucketFails", "that instance owns the bucket"])?;
-    let logs = stage.kubectl(&["logs", "-l", "klamm.io/cluster=demo", "--tail=-1"])?;
+fn check_takeover(
+    ctx: &TestContext<'_>,
+    other: &TestContext<'_>,
+    cluster_yaml: &str,
+) -> Result<()> {
+    Store::set_credentials(other, OWNER)?;
+    other.apply(cluster_yaml)?;
+    other.wait_for_ready(KIND, "demo", "True", RESTORE_TIMEOUT)?;
+    ensure!(read_ledger(other)? == read_ledger(ctx)?, "it has other records");
+    wait_for_bucket_condition(
+        ctx,
+        "demo",
+        &["False BucketFails", "that instance owns the bucket"],
+    )?;
+    let logs = ctx.kubectl(&["logs", "-l", "klamm.io/cluster=demo", "--tail=-1"])?;
     ensure!(
         logs.contains("deletions from the bucket are suspended"),
         "no broker says so in its log"
@@ -111,21 +122,21 @@ fn is_taken_over(stage: &Stage<'_>, other: &Stage<'_>, declared: &str) -> Result
     Ok(())
 }
 
-fn said(process: &Process<Said>) -> Vec<Said> {
-    process.take().into_iter().map(|heard| heard.event).collect()
+fn take_events(process: &Process<HistoryEvent>) -> Vec<HistoryEvent> {
+    process.take_events().into_iter().map(|timed| timed.event).collect()
 }
 
 /// What each partition has, by partition and offset.
 type Log = BTreeMap<(i32, i64), Value>;
 
 /// All that is there of the ledger.
-fn log(stage: &Stage<'_>) -> Result<Log> {
-    let mut reader = historian(stage, LEDGER)?.read_to_end()?;
-    let status = reader.wait(READ)?;
-    ensure!(status.success(), "the reader ended with {status}\n{}", reader.notes());
+fn read_ledger(ctx: &TestContext<'_>) -> Result<Log> {
+    let mut reader = history_client(ctx, LEDGER)?.start_final_reader()?;
+    let status = reader.wait(READ_TIMEOUT)?;
+    ensure!(status.success(), "the reader ended with {status}\n{}", reader.recent_output());
     let mut log = Log::new();
-    for said in said(&reader) {
-        if let Said::Read { partition, records, .. } = said {
+    for event in take_events(&reader) {
+        if let HistoryEvent::Read { partition, records, .. } = event {
             log.extend(records.into_iter().map(|(offset, value)| ((partition, offset), value)));
         }
     }
@@ -136,7 +147,7 @@ fn log(stage: &Stage<'_>) -> Result<Log> {
 ///
 /// # Errors
 /// When something is lost before something that is there, or there are other records.
-fn lost(written: &[Said], log: &Log) -> Result<Duration> {
+fn loss_window(written: &[HistoryEvent], log: &Log) -> Result<Duration> {
     let mut ends: BTreeMap<i32, i64> = BTreeMap::new();
     for (partition, offset) in log.keys() {
         let end = ends.entry(*partition).or_default();
@@ -144,12 +155,12 @@ fn lost(written: &[Said], log: &Log) -> Result<Duration> {
         *end += 1;
     }
     let (mut last, mut first_lost) = (0_i64, None);
-    for said in written {
-        let Said::Acked { at, partition, number, offset, .. } = said else { continue };
+    for event in written {
+        let HistoryEvent::Acked { at, partition, number, offset, .. } = event else { continue };
         last = last.max(*at);
         match log.get(&(*partition, *offset)) {
             Some(value) => {
-                let expected = Value::new(SENDING.producer, *partition, *number);
+                let expected = Value::new(PRODUCER.producer, *partition, *number);
                 ensure!(*value == expected, "partition {partition} has {value:?} at {offset}");
             }
             None => first_lost = Some(first_lost.map_or(*at, |first: i64| first.min(*at))),
@@ -163,23 +174,29 @@ fn lost(written: &[Said], log: &Log) -> Result<Duration> {
 mod tests {
     use super::*;
 
-    fn acked(at: i64, offset: i64) -> Said {
-        Said::Acked { at, partition: 3, number: offset.unsigned_abs(), offset, waited: 0 }
+    fn acked(at: i64, offset: i64) -> HistoryEvent {
+        HistoryEvent::Acked {
+            at,
+            partition: 3,
+            number: offset.unsigned_abs(),
+            offset,
+            latency_us: 0,
+        }
     }
 
     fn log_of(offsets: &[i64]) -> Log {
-        let value = |offset: &i64| Value::new(SENDING.producer, 3, offset.unsigned_abs());
+        let value = |offset: &i64| Value::new(PRODUCER.producer, 3, offset.unsigned_abs());
         offsets.iter().map(|offset| ((3, *offset), value(offset))).collect()
     }
 
     #[test]
-    fn what_is_lost_is_counted_from_the_first_record_that_is_gone() {
+    fn loss_window_starts_at_the_first_missing_record() {
         let written = [acked(1_000_000, 0), acked(2_000_000, 1), acked(5_500_000, 2)];
-        assert_eq!(lost(&written, &log_of(&[0, 1, 2])).unwrap(), Duration::ZERO);
-        assert_eq!(lost(&written, &log_of(&[0])).unwrap(), Duration::from_millis(3500));
-        assert!(lost(&written, &log_of(&[0, 2])).is_err(), "there is a hole");
-        let mut others = log_of(&[0]);
-        others.insert((3, 1), Value::new(1, 3, 7));
-        assert!(lost(&written, &others).is_err(), "nobody has sent it");
+        assert_eq!(loss_window(&written, &log_of(&[0, 1, 2])).unwrap(), Duration::ZERO);
+        assert_eq!(loss_window(&written, &log_of(&[0])).unwrap(), Duration::from_millis(3500));
+        assert!(loss_window(&written, &log_of(&[0, 2])).is_err(), "there is a hole");
+        let mut foreign = log_of(&[0]);
+        foreign.insert((3, 1), Value::new(1, 3, 7));
+        assert!(loss_window(&written, &foreign).is_err(), "nobody has sent it");
     }
 }

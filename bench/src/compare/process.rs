@@ -1,0 +1,162 @@
+//! The contestants as processes: Klamm, Apache Kafka as its start script runs it, and the floor.
+
+use std::net::TcpListener;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+use e2e::kafka::Kafka;
+use e2e::launch;
+use e2e::process::wrap_command;
+
+use super::cgroup::MemoryCgroup;
+use crate::load::{self, Target};
+
+/// How long a broker may take until it acknowledges something.
+const START_TIMEOUT: Duration = Duration::from_secs(180);
+/// How often it is asked meanwhile.
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
+
+/// Java as Kafka's own start scripts run it, and the heap that they give it.
+pub(crate) const JVM_OPTIONS: [&str; 7] = [
+    "-Xms1G",
+    "-Xmx1G",
+    "-XX:+UseG1GC",
+    "-XX:MaxGCPauseMillis=20",
+    "-XX:InitiatingHeapOccupancyPercent=35",
+    "-XX:+ExplicitGCInvokesConcurrent",
+    "-Djava.awt.headless=true",
+];
+
+/// A contestant: how to start it, its folder and its limits. Ended when dropped.
+pub(crate) struct BrokerProcess {
+    pub(crate) name: &'static str,
+    address: String,
+    dir: PathBuf,
+    command: Command,
+    child: Option<Child>,
+    // After the child: a group is removed once it is empty.
+    _cgroup: MemoryCgroup,
+}
+
+impl BrokerProcess {
+    pub(crate) fn klamm(binary: &Path, dir: &Path, memory: u64) -> Result<Self> {
+        let address = free_address()?;
+        let settings = [
+            format!("listeners=PLAINTEXT://{address}"),
+            format!("log.dirs={}", dir.join("data").display()),
+            format!("klamm.http.listener={}", free_address()?),
+        ];
+        let command = launch::broker(binary, settings);
+        Self::new("klamm", address, dir, &command, memory)
+    }
+
+    pub(crate) fn kafka(jars: &Kafka, dir: &Path, memory: u64) -> Result<Self> {
+        let (config, address) = jars.prepare(dir, "")?;
+        let mut command = Command::new("java");
+        command.args(JVM_OPTIONS).arg("-cp").arg(jars.classpath()).arg("kafka.Kafka").arg(config);
+        Self::new("kafka", address.to_string(), dir, &command, memory)
+    }
+
+    pub(crate) fn baseline(dir: &Path, memory: u64) -> Result<Self> {
+        let address = free_address()?;
+        let mut command = Command::new(std::env::current_exe()?);
+        command.args(["floor", "--listen", &address, "--folder"]).arg(dir.join("data"));
+        Self::new("floor", address, dir, &command, memory)
+    }
+
+    fn new(
+        name: &'static str,
+        address: String,
+        dir: &Path,
+        command: &Command,
+        memory: u64,
+    ) -> Result<Self> {
+        std::fs::create_dir_all(dir)?;
+        let cgroup = MemoryCgroup::new(name, memory)?;
+        let (dir, command) = (dir.to_owned(), wrap_command(&cgroup.prefix(), command));
+        Ok(Self { name, address, dir, command, child: None, _cgroup: cgroup })
+    }
+
+    /// Starts the process. Whether it answers is another question.
+    pub(crate) fn start(&mut self) -> Result<()> {
+        ensure!(self.child.is_none(), "{} runs already", self.name);
+        let output = self.dir.join("said.txt");
+        let output = std::fs::OpenOptions::new().create(true).append(true).open(output)?;
+        let command = self.command.stdin(Stdio::null()).stdout(output.try_clone()?).stderr(output);
+        let child = command.spawn().with_context(|| format!("cannot start {}", self.name))?;
+        self.child = Some(child);
+        Ok(())
+    }
+
+    /// Starts it, and gives how long it took until every partition of `topic` had acknowledged a record.
+    /// The topic is created if need be.
+    pub(crate) fn start_and_write(&mut self, topic: &str, partitions: i32) -> Result<Duration> {
+        let start_time = Instant::now();
+        self.start()?;
+        let target = self.target(topic, partitions)?;
+        let mut written = 0;
+        loop {
+            let result = load::write_one_per_partition(&target, &mut written);
+            let Err(error) = result else { return Ok(start_time.elapsed()) };
+            let child = self.child.as_mut().context("it was started")?;
+            if let Some(status) = child.try_wait()? {
+                anyhow::bail!("{} ended with {status}: {}", self.name, self.output_tail());
+            }
+            if start_time.elapsed() > START_TIMEOUT {
+                return Err(error.context(format!("{} does not serve", self.name)));
+            }
+            std::thread::sleep(POLL_INTERVAL);
+        }
+    }
+
+    pub(crate) fn pid(&self) -> Result<u32> {
+        Ok(self.child.as_ref().context("it does not run")?.id())
+    }
+
+    /// A topic of it.
+    pub(crate) fn target(&self, topic: &str, partitions: i32) -> Result<Target> {
+        Ok(Target {
+            broker: self.address.clone(),
+            topic: topic.to_owned(),
+            partitions,
+            replicas: 1,
+            pids: vec![self.pid()?],
+        })
+    }
+
+    /// Kills it (SIGKILL).
+    pub(crate) fn kill(&mut self) -> Result<()> {
+        let mut child = self.child.take().context("it does not run")?;
+        child.kill()?;
+        child.wait()?;
+        Ok(())
+    }
+
+    /// Kills it and forgets its data.
+    pub(crate) fn erase(&mut self) -> Result<()> {
+        self.kill()?;
+        Ok(std::fs::remove_dir_all(self.dir.join("data"))?)
+    }
+
+    fn output_tail(&self) -> String {
+        let output = std::fs::read_to_string(self.dir.join("said.txt")).unwrap_or_default();
+        let lines: Vec<&str> = output.lines().collect();
+        lines[lines.len().saturating_sub(20)..].join("\n")
+    }
+}
+
+impl Drop for BrokerProcess {
+    fn drop(&mut self) {
+        if let Some(child) = &mut self.child {
+            // It may have ended by itself.
+            let _ = child.kill();
+            let _ = child.wait();
+        }
+    }
+}
+
+fn free_address() -> Result<String> {
+    Ok(TcpListener::bind("127.0.0.1:0")?.local_addr()?.to_string())
+}

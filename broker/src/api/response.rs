@@ -1,0 +1,294 @@
+//! Answers are written here, counted and traced: how long their requests took, and how they ended.
+
+use std::iter::{empty, once};
+use std::time::Duration;
+
+use wire::{ApiKey, ErrorCode, Response};
+
+use super::context::RequestContext;
+use super::{CONTROLLER, encode, error_number};
+use crate::metrics::FailureClass;
+use crate::net::Reply;
+use crate::trace::{self, Outcome, Span};
+
+/// These take as long as others do, who are to join a group, or to change something: that says nothing of this broker.
+const LONG_WAIT_APIS: [ApiKey; 4] =
+    [ApiKey::JoinGroup, ApiKey::SyncGroup, ApiKey::FetchMetadata, ApiKey::WatchMetadata];
+
+impl RequestContext {
+    /// Counts the request as invalid and closes its connection.
+    pub(super) fn reject(&self, reason: String) -> Reply {
+        self.replicas().counters().requests.record_failure(self.key, FailureClass::Unreadable);
+        Reply::Close(reason)
+    }
+
+    /// As [`Self::answer`], with the throttle time set.
+    pub(super) fn respond<R: Response + Codes>(&self, mut response: R) -> Reply {
+        response.set_throttle_time(self.throttle_time_ms());
+        self.encode_response(&response, Duration::ZERO)
+    }
+
+    /// The answer as the connection sends it. For so long its request `waited` for what is not there yet.
+    pub(super) fn encode_response<R: Response + Codes>(
+        &self,
+        response: &R,
+        wait_time: Duration,
+    ) -> Reply {
+        let is_not_controller = |code: i16| code == error_number(ErrorCode::NotController);
+        if CONTROLLER.contains(&self.key) && response.codes().any(is_not_controller) {
+            // The request goes on, and is counted once it is answered.
+            return Reply::NotController;
+        }
+        self.record_completion(response.codes(), wait_time);
+        encode(response, self.version, self.correlation_id)
+    }
+
+    /// The request is done, with these error codes.
+    pub(super) fn record_completion(
+        &self,
+        codes: impl IntoIterator<Item = i16>,
+        wait_time: Duration,
+    ) {
+        let requests = &self.replicas().counters().requests;
+        let worst = codes.into_iter().filter_map(|code| Some((classify_error(code)?, code))).max();
+        let mut outcome = Outcome { wait_time: self.elapsed(), ..Outcome::default() };
+        if let Some((failure, code)) = worst {
+            requests.record_failure(self.key, failure);
+            outcome.error = ErrorCode::from_number(code);
+            outcome.is_failed = failure == FailureClass::Failed;
+        }
+        if !LONG_WAIT_APIS.contains(&self.key) {
+            (outcome.took, outcome.wait_time) =
+                (outcome.wait_time.saturating_sub(wait_time), wait_time);
+            requests.record_duration(self.key, outcome.took);
+        }
+        self.end_trace(outcome);
+    }
+
+    /// Another broker has answered the request, and counted it.
+    pub(super) fn record_forwarded(&self) {
+        self.end_trace(Outcome { took: self.elapsed(), ..Outcome::default() });
+    }
+
+    fn elapsed(&self) -> Duration {
+        self.node().world.clock.tick().saturating_sub(self.received_at)
+    }
+
+    fn end_trace(&self, outcome: Outcome) {
+        self.shard().tracer.end(self.trace, outcome, self.context.apis.collector.get(), || Span {
+            trace: self.trace,
+            parent_id: self.parent_id,
+            api: self.key,
+            version: self.version,
+            correlation_id: self.correlation_id,
+            client_id: trace::client_id(self.client_id.as_ref()),
+            peer: self.context.peer,
+            started_at: self.received_at,
+            outcome,
+        });
+    }
+}
+
+/// What kind of failure a code tells of, if of any.
+fn classify_error(code: i16) -> Option<FailureClass> {
+    let Some(code) = ErrorCode::from_number(code) else { return Some(FailureClass::Failed) };
+    match code {
+        ErrorCode::None => None,
+        ErrorCode::UnknownServerError
+        | ErrorCode::KafkaStorageError
+        | ErrorCode::RequestTimedOut
+        | ErrorCode::NotEnoughReplicas
+        | ErrorCode::NotEnoughReplicasAfterAppend
+        | ErrorCode::BrokerNotAvailable => Some(FailureClass::Failed),
+        // Steps of joining a group, and of a follower's way.
+        ErrorCode::RebalanceInProgress
+        | ErrorCode::MemberIdRequired
+        | ErrorCode::StaleMemberEpoch
+        | ErrorCode::OffsetMovedToTieredStorage => Some(FailureClass::Retriable),
+        code if code.is_retriable() => Some(FailureClass::Retriable),
+        _ => Some(FailureClass::Refused),
+    }
+}
+
+/// An answer's error codes.
+pub(super) trait Codes {
+    /// All of them, also those that say that there is none.
+    fn codes(&self) -> impl Iterator<Item = i16>;
+
+    /// Sets the throttle time, if the response has the field.
+    fn set_throttle_time(&mut self, _ms: i32) {}
+}
+
+/// The codes at the end of a path of fields, each of which is a list.
+macro_rules! along {
+    ($it:expr;) => { once($it.error_code) };
+    ($it:expr; $field:ident $($rest:ident)*) => {
+        $it.$field.iter().flat_map(|it| along!(it; $($rest)*))
+    };
+}
+
+macro_rules! throttle_time {
+    () => {
+        fn set_throttle_time(&mut self, ms: i32) {
+            self.throttle_time_ms = ms;
+        }
+    };
+    (no_throttle_time) => {};
+}
+
+/// Where each answer has its codes: `[]` is at the top.
+macro_rules! codes {
+    ($($response:ident { $([$($field:ident)*])+ $($flag:ident)? })*) => {
+        $(impl Codes for wire::$response {
+            fn codes(&self) -> impl Iterator<Item = i16> {
+                empty()$(.chain(along!(self; $($field)*)))+
+            }
+
+            throttle_time!($($flag)?);
+        })*
+    };
+}
+
+codes! {
+    ProduceResponse { [responses partition_responses] }
+    FetchResponse { [] [responses partitions] }
+    ListOffsetsResponse { [topics partitions] }
+    ListTimestampsResponse { [topics partitions] no_throttle_time }
+    OffsetForLeaderEpochResponse { [topics partitions] }
+    DeleteRecordsResponse { [topics partitions] }
+    TendTierResponse { [] no_throttle_time }
+    FindCoordinatorResponse { [] [coordinators] }
+    JoinGroupResponse { [] }
+    SyncGroupResponse { [] }
+    HeartbeatResponse { [] }
+    LeaveGroupResponse { [] [members] }
+    ConsumerGroupHeartbeatResponse { [] }
+    ConsumerGroupDescribeResponse { [groups] }
+    StreamsGroupHeartbeatResponse { [] }
+    StreamsGroupDescribeResponse { [groups] }
+    DescribeGroupsResponse { [groups] }
+    ListGroupsResponse { [] }
+    DeleteGroupsResponse { [results] }
+    ResetGroupOffsetsResponse { [] [topics partitions] }
+    OffsetCommitResponse { [topics partitions] }
+    OffsetFetchResponse { [] [topics partitions] [groups] [groups topics partitions] }
+    OffsetDeleteResponse { [] [topics partitions] }
+    InitProducerIdResponse { [] }
+    AddOffsetsToTxnResponse { [] }
+    EndTxnResponse { [] }
+    WriteTxnMarkersResponse { [markers topics partitions] no_throttle_time }
+    TxnOffsetCommitResponse { [topics partitions] }
+    DescribeTransactionsResponse { [transaction_states] }
+    ListTransactionsResponse { [] }
+    ShareGroupHeartbeatResponse { [] }
+    ShareGroupDescribeResponse { [groups] }
+    ShareAcknowledgeResponse { [] [responses partitions] }
+    DescribeShareGroupOffsetsResponse { [groups] [groups topics partitions] }
+    AlterShareGroupOffsetsResponse { [] [responses partitions] }
+    DeleteShareGroupOffsetsResponse { [] [responses] }
+    ReadShareGroupStateResponse { [results partitions] no_throttle_time }
+    WriteShareGroupStateResponse { [results partitions] no_throttle_time }
+    DescribeLogDirsResponse { [] [results] }
+    DescribeConfigsResponse { [results] }
+    ApiVersionsResponse { [] }
+    MetadataResponse { [] [topics] }
+    DescribeClusterResponse { [] }
+    DescribeAclsResponse { [] }
+    CreateAclsResponse { [results] }
+    DeleteAclsResponse { [filter_results] }
+    DescribeClientQuotasResponse { [] }
+    DescribeUserScramCredentialsResponse { [] [results] }
+    AlterClientQuotasResponse { [entries] }
+    AlterUserScramCredentialsResponse { [results] }
+    SaslHandshakeResponse { [] no_throttle_time }
+    SaslAuthenticateResponse { [] no_throttle_time }
+    DescribeProducersResponse { [topics partitions] }
+    ListConfigResourcesResponse { [] }
+    GetTelemetrySubscriptionsResponse { [] }
+    PushTelemetryResponse { [] }
+    DescribeTopicPartitionsResponse { [topics] }
+    AlterReplicaLogDirsResponse { [results partitions] }
+    ValidateConfigResponse { [] no_throttle_time }
+    WatchMetadataResponse { [] no_throttle_time }
+    CreateTopicsResponse { [topics] }
+    DeleteTopicsResponse { [responses] }
+    CreatePartitionsResponse { [results] }
+    ElectLeadersResponse { [] [replica_election_results partition_result] }
+    AlterPartitionReassignmentsResponse { [] [responses partitions] }
+    ListPartitionReassignmentsResponse { [] }
+    AlterConfigsResponse { [responses] }
+    IncrementalAlterConfigsResponse { [responses] }
+    DescribeQuorumResponse { [] [topics partitions] no_throttle_time }
+    AddRaftVoterResponse { [] }
+    RemoveRaftVoterResponse { [] }
+    UnregisterBrokerResponse { [] }
+    UpdateFeaturesResponse { [] [results] }
+    RestartCheckResponse { [] no_throttle_time }
+    DisruptionLeaseResponse { [] no_throttle_time }
+    DrainBrokerResponse { [] no_throttle_time }
+    CordonBrokerResponse { [] no_throttle_time }
+    DescribeBrokersResponse { [] no_throttle_time }
+    ForgetBrokerResponse { [] no_throttle_time }
+    BalanceClusterResponse { [] no_throttle_time }
+    QuorumMessageResponse { [] no_throttle_time }
+    FetchMetadataResponse { [] no_throttle_time }
+    EnvelopeResponse { [] no_throttle_time }
+    BrokerRegistrationResponse { [] }
+    BrokerHeartbeatResponse { [] }
+    AlterPartitionResponse { [] [topics partitions] }
+    AllocateProducerIdsResponse { [] }
+    CommitTierResponse { [] no_throttle_time }
+    DescribeReplicaLogsResponse { [] no_throttle_time }
+    FetchSchemasResponse { [] no_throttle_time }
+    SchemaRegistryResponse { [] no_throttle_time }
+}
+
+impl Codes for wire::AddPartitionsToTxnResponse {
+    fn codes(&self) -> impl Iterator<Item = i16> {
+        let batched = self.results_by_transaction.iter().flat_map(|it| &it.topic_results);
+        let topics = batched.chain(&self.results_by_topic_v3_and_below);
+        let partitions = topics.flat_map(|topic| &topic.results_by_partition);
+        once(self.error_code).chain(partitions.map(|it| it.partition_error_code))
+    }
+
+    throttle_time!();
+}
+
+impl Codes for wire::ShareFetchResponse {
+    fn codes(&self) -> impl Iterator<Item = i16> {
+        let partitions = self.responses.iter().flat_map(|topic| &topic.partitions);
+        once(self.error_code)
+            .chain(partitions.flat_map(|it| [it.error_code, it.acknowledge_error_code]))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use wire::offset_commit::response::{OffsetCommitResponsePartition, OffsetCommitResponseTopic};
+    use wire::{ErrorCode, OffsetCommitResponse};
+
+    use super::{Codes, FailureClass, classify_error};
+
+    #[test]
+    fn response_is_classified_by_its_most_severe_code() {
+        let classify = |code: ErrorCode| classify_error(code.number());
+        assert_eq!(classify(ErrorCode::None), None);
+        assert_eq!(classify(ErrorCode::NotLeaderOrFollower), Some(FailureClass::Retriable));
+        assert_eq!(classify(ErrorCode::InvalidTopic), Some(FailureClass::Refused));
+        assert_eq!(classify(ErrorCode::NotEnoughReplicas), Some(FailureClass::Failed));
+        assert_eq!(classify_error(9999), Some(FailureClass::Failed), "nobody knows what it means");
+
+        let partition = |code: ErrorCode| OffsetCommitResponsePartition {
+            error_code: code.number(),
+            ..Default::default()
+        };
+        let codes = [ErrorCode::None, ErrorCode::RebalanceInProgress, ErrorCode::InvalidRequest];
+        let topics = codes.map(|code| OffsetCommitResponseTopic {
+            partitions: vec![partition(ErrorCode::None), partition(code)],
+            ..Default::default()
+        });
+        let response = OffsetCommitResponse { topics: topics.into(), ..Default::default() };
+        let worst = response.codes().filter_map(classify_error).max();
+        assert_eq!(worst, Some(FailureClass::Refused));
+    }
+}

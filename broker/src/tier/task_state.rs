@@ -1,0 +1,178 @@
+//! What a leader remembers of a partition between two turns.
+
+use std::time::Duration;
+
+use engine::LeaderEpoch;
+use tokio::sync::oneshot;
+
+use super::compact::CompactionPass;
+
+/// Pauses after a turn that has failed: doubled each time, up to the longest.
+const BACKOFF_MIN: Duration = Duration::from_secs(1);
+const BACKOFF_MAX: Duration = Duration::from_secs(60);
+
+/// How many objects were removed that nothing named, or why none were.
+pub(crate) type OrphanCleanupResult = Result<usize, String>;
+
+/// What is remembered of a partition.
+pub(super) struct RemoteTaskState {
+    pub(super) epoch: LeaderEpoch,
+    pub(super) last_polled_at: Duration,
+    pub(super) is_busy: bool,
+    /// After a failure it is left alone for a while.
+    backoff_until: Duration,
+    backoff: Duration,
+    /// When it is looked at what is too old, and what may be removed.
+    pub(super) next_expiry_at: Duration,
+    /// When objects are looked for that nothing names.
+    pub(super) next_cleanup_at: Duration,
+    /// When that is due for the last time, for what has failed.
+    leftovers_due_at: Duration,
+    /// Who wants to hear of that.
+    cleanup_waiters: Vec<oneshot::Sender<OrphanCleanupResult>>,
+    /// When it is looked whether what is in the bucket is to be compacted.
+    pub(super) next_compaction_at: Duration,
+    /// That is under way.
+    pub(super) pass: Option<CompactionPass>,
+    /// What went wrong last.
+    last_error: String,
+}
+
+impl RemoteTaskState {
+    /// A leader begins. Whoever led before may have left something: that is looked for after `grace`.
+    pub(super) fn new(epoch: LeaderEpoch, now: Duration, grace: Duration) -> Self {
+        Self {
+            epoch,
+            last_polled_at: now,
+            is_busy: false,
+            backoff_until: now,
+            backoff: BACKOFF_MIN,
+            next_expiry_at: now,
+            next_cleanup_at: now + grace,
+            leftovers_due_at: now + grace,
+            cleanup_waiters: Vec::new(),
+            next_compaction_at: now,
+            pass: None,
+            last_error: String::new(),
+        }
+    }
+
+    pub(super) fn is_due(&self, now: Duration, is_compacted: bool) -> bool {
+        now >= self.next_expiry_at
+            || now >= self.next_cleanup_at
+            || (is_compacted && now >= self.next_compaction_at)
+    }
+
+    pub(super) fn is_backing_off(&self, now: Duration) -> bool {
+        now < self.backoff_until
+    }
+
+    /// Somebody wants it to be looked now for what nothing names.
+    pub(super) fn request_cleanup(
+        &mut self,
+        now: Duration,
+        reply_tx: oneshot::Sender<OrphanCleanupResult>,
+    ) {
+        self.next_cleanup_at = now;
+        self.cleanup_waiters.push(reply_tx);
+    }
+
+    /// It was looked for that. What was left a moment ago a store may not have listed yet.
+    pub(super) fn on_cleanup_done(
+        &mut self,
+        result: &OrphanCleanupResult,
+        now: Duration,
+        delay: Duration,
+    ) {
+        let leftovers_due_at = Some(self.leftovers_due_at).filter(|at| *at > now);
+        self.next_cleanup_at = (now + delay).min(leftovers_due_at.unwrap_or(Duration::MAX));
+        self.notify_waiters(result);
+    }
+
+    /// Something may have been left, which may go after `grace`. What was left before does not wait for that.
+    pub(super) fn on_possible_orphans(&mut self, now: Duration, grace: Duration) {
+        self.leftovers_due_at = now + grace;
+        self.next_cleanup_at = self.next_cleanup_at.min(self.leftovers_due_at);
+    }
+
+    /// A pointer may have been changed, or may yet be: what seems to be named by nothing may come to count.
+    pub(super) fn postpone_cleanup(&mut self, now: Duration, grace: Duration) {
+        self.next_cleanup_at = now + grace;
+    }
+
+    /// What the pass has done so far is in the manifest that counts.
+    pub(super) fn on_committed(&mut self) {
+        if let Some(pass) = &mut self.pass {
+            pass.has_uncommitted = false;
+        }
+    }
+
+    fn notify_waiters(&mut self, result: &OrphanCleanupResult) {
+        for reply_tx in self.cleanup_waiters.drain(..) {
+            // Whoever asked may have left.
+            let _ = reply_tx.send(result.clone());
+        }
+    }
+
+    /// A turn has ended well.
+    pub(super) fn on_success(&mut self) {
+        self.backoff = BACKOFF_MIN;
+        self.last_error.clear();
+    }
+
+    /// A turn has failed. Says whether that is news.
+    pub(super) fn on_failure(&mut self, now: Duration, grace: Duration, error: &str) -> bool {
+        self.backoff_until = now + self.backoff;
+        self.backoff = (self.backoff * 2).min(BACKOFF_MAX);
+        self.on_possible_orphans(now, grace);
+        self.notify_waiters(&Err(error.to_owned()));
+        // A pass may take hours, so it outlasts a failure that has lost nothing of it; but others wait for its memory.
+        self.pass.take_if(|pass| pass.has_uncommitted || self.backoff == BACKOFF_MAX);
+        let is_new_error = self.last_error != error;
+        error.clone_into(&mut self.last_error);
+        is_new_error
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn cleanup_request_receives_the_next_result_or_error() {
+        let (second, grace) = (Duration::from_secs(1), Duration::from_secs(60));
+        let mut state = RemoteTaskState::new(LeaderEpoch(1), second, grace);
+        state.next_expiry_at = Duration::MAX;
+        assert!(!state.is_due(second, false) && state.is_due(second, true));
+        let request = |state: &mut RemoteTaskState| {
+            let (reply_tx, reply_rx) = oneshot::channel();
+            state.request_cleanup(second, reply_tx);
+            reply_rx
+        };
+        let mut reply_rx = request(&mut state);
+        assert!(state.is_due(second, false));
+        state.on_cleanup_done(&Ok(3), second, grace);
+        assert_eq!((reply_rx.try_recv(), state.is_due(second, false)), (Ok(Ok(3)), false));
+        let mut reply_rx = request(&mut state);
+        assert!(
+            state.on_failure(second, grace, "gone") && !state.on_failure(second, grace, "gone")
+        );
+        assert_eq!(reply_rx.try_recv(), Ok(Err("gone".to_owned())));
+        assert!(state.is_backing_off(2 * second) && !state.is_backing_off(4 * second));
+    }
+
+    #[test]
+    fn failure_schedules_a_cleanup_and_only_an_unknown_commit_postpones_it() {
+        let (at, grace) = (Duration::from_secs, Duration::from_secs(60));
+        let mut state = RemoteTaskState::new(LeaderEpoch(1), at(0), grace);
+        state.on_failure(at(50), grace, "gone");
+        assert_eq!(state.next_cleanup_at, at(60));
+        state.on_cleanup_done(&Ok(0), at(60), at(1000));
+        assert_eq!(state.next_cleanup_at, at(110));
+        state.postpone_cleanup(at(100), grace);
+        state.on_failure(at(100), grace, "no answer");
+        assert_eq!(state.next_cleanup_at, at(160));
+        state.on_cleanup_done(&Ok(0), at(160), at(1000));
+        assert_eq!(state.next_cleanup_at, at(1160));
+    }
+}

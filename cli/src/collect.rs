@@ -1,0 +1,74 @@
+//! A look at a live cluster, as the command line says.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use crds::Resource;
+use diagnostics::facts::status::gather;
+use diagnostics::facts::{Facts, ResourceFacts, http};
+
+use crate::failure::Failure;
+use crate::options::{self, Connect};
+use crate::{output, session, status_file};
+
+/// Which cluster is looked at, and for how long.
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct CollectArgs {
+    /// How long to sample throughput and group progress
+    #[arg(long, value_name = "TIME", default_value = "10s", value_parser = options::duration)]
+    watch: Duration,
+    #[command(flatten)]
+    connect: Connect,
+}
+
+impl CollectArgs {
+    /// The same, with other brokers to begin with.
+    pub(crate) fn with_bootstrap(&self, bootstrap: Vec<String>) -> Self {
+        Self { connect: Connect { bootstrap, ..self.connect.clone() }, ..self.clone() }
+    }
+
+    /// What brokers tell by the Kafka protocol.
+    pub(crate) fn query_brokers(&self) -> Result<Facts, Failure> {
+        let bar =
+            output::progress(self.watch.as_secs(), "s: sampling throughput and group progress");
+        let on_progress = |elapsed: Duration| bar.set_position(elapsed.as_secs());
+        let facts = session::run(async {
+            Ok(gather(&session::observer(&self.connect)?, self.watch, on_progress).await?)
+        });
+        bar.finish_and_clear();
+        facts
+    }
+
+    /// All that can be known on this machine: what brokers tell, their metrics, and what is declared here.
+    pub(crate) fn collect_all(&self) -> Result<(Facts, BTreeMap<i32, String>), Failure> {
+        let mut facts = self.query_brokers()?;
+        add_resources(&mut facts);
+        session::run(async {
+            let pages = http::scrape_all(&session::world(), &mut facts).await;
+            Ok((facts, pages))
+        })
+    }
+}
+
+/// Adds the resources of the `klamm up` that runs this cluster, if it is on this machine.
+fn add_resources(facts: &mut Facts) {
+    let disk = session::world().disk;
+    let mut files = status_file::find(&*disk, None).unwrap_or_else(|failure| {
+        facts.record_unknown("declared resources", &failure.message());
+        Vec::new()
+    });
+    // With `klamm up --data-dir`, the status is in the log directory of the first broker.
+    let dirs = facts.brokers.values().filter_map(|broker| broker.settings.get("log.dirs"));
+    files.extend(dirs.filter_map(|dir| status_file::read(&*disk, dir.as_ref()).ok()?));
+    let cluster_id_of = |resource: &Resource| match resource {
+        Resource::Cluster(it) => it.status.as_ref()?.cluster_id.clone(),
+        _ => None,
+    };
+    let is_this_cluster =
+        |resource: &Resource| cluster_id_of(resource).is_some_and(|id| id == facts.cluster_id);
+    let file = files.into_iter().find(|file| file.resources.iter().any(is_this_cluster));
+    if let Some(file) = file {
+        facts.resources = file.resources.iter().map(ResourceFacts::from).collect();
+        facts.file_errors = file.file_errors;
+    }
+}

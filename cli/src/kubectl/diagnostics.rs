@@ -1,0 +1,169 @@
+//! What Kubernetes knows of a Cluster besides what its brokers tell: conditions, images, clocks, metrics. A Cluster
+//! that is looked at may be unwell: what cannot be had is noted, and the rest is looked at all the same.
+
+use crds::Condition;
+use diagnostics::facts::http::{self, MetricsPage};
+use diagnostics::facts::{Facts, ResourceFacts};
+use operator::cluster::render::{CLUSTER_LABEL, HTTP_PORT};
+use serde_json::Value;
+
+use super::forward;
+use super::runner::{Kubectl, name_of, text};
+use crate::collect::CollectArgs;
+use crate::commands::doctor::{self, ExamineArgs};
+use crate::failure::Failure;
+use crate::session;
+
+/// All that was found out.
+pub(super) struct Diagnostics {
+    pub(super) facts: Facts,
+    /// The Cluster, and the Topics and ConsumerGroups that name it.
+    pub(super) resources: Vec<Value>,
+    /// The brokers' pods.
+    pub(super) pods: Vec<Value>,
+    /// The metrics of each pod that gave them, by its name.
+    pub(super) pages: Vec<(String, String)>,
+}
+
+/// `kubectl klamm doctor`.
+pub(super) fn run_doctor(
+    kubectl: &Kubectl,
+    cluster: &Value,
+    args: &ExamineArgs,
+) -> Result<(), Failure> {
+    doctor::print_findings(&gather(kubectl, cluster, &args.look).facts, args.output, &args.ignore)
+}
+
+/// Finds out what there is to know about a Cluster.
+pub(super) fn gather(kubectl: &Kubectl, cluster: &Value, args: &CollectArgs) -> Diagnostics {
+    let collected = forward::open(kubectl, cluster)
+        .and_then(|forwards| args.with_bootstrap(forward::addresses(&forwards)).query_brokers());
+    let mut facts = collected.unwrap_or_else(|failure| {
+        let collected_at_ms = session::world().clock.wall_ms();
+        let mut facts = Facts { collected_at_ms, ..Facts::default() };
+        facts.record_unknown("the brokers", &failure.message());
+        facts
+    });
+    facts.is_kubernetes = true;
+    let mut resources = vec![cluster.clone()];
+    for kind in ["topics.klamm.io", "consumergroups.klamm.io", "users.klamm.io", "schemas.klamm.io"]
+    {
+        match kubectl.resources_of(cluster, kind) {
+            Ok((mut items, partial_failure)) => {
+                // Schemas describe users' data, which does not belong in a support bundle.
+                for schema in items.iter_mut().filter(|it| it["kind"] == "Schema") {
+                    schema["spec"].take();
+                }
+                resources.extend(items);
+                if let Some(failure) = partial_failure {
+                    facts
+                        .record_unknown(&format!("{kind} in other namespaces"), &failure.message());
+                }
+            }
+            Err(failure) => facts.record_unknown(kind, &failure.message()),
+        }
+    }
+    facts.resources = resources.iter().map(resource_facts).collect();
+    let pods = match kubectl.get(&["pods", "-l", &selector(cluster)]) {
+        Ok(pods) => pods,
+        Err(failure) => {
+            facts.record_unknown("the pods", &failure.message());
+            Vec::new()
+        }
+    };
+    let mut pages = Vec::new();
+    for pod in &pods {
+        let name = name_of(pod);
+        let page = metrics(kubectl, &name);
+        add_pod_facts(&mut facts, cluster, pod, page.as_ref().ok());
+        match page {
+            Ok(page) => pages.push((name, page.text)),
+            Err(failure) => {
+                facts.record_unknown(&format!("the metrics of {name}"), &failure.message())
+            }
+        }
+    }
+    Diagnostics { facts, resources, pods, pages }
+}
+
+/// What all objects of a Cluster are found by.
+pub(super) fn selector(cluster: &Value) -> String {
+    format!("{CLUSTER_LABEL}={}", name_of(cluster))
+}
+
+/// The page `/metrics` of a pod.
+pub(super) fn metrics(kubectl: &Kubectl, pod: &str) -> Result<MetricsPage, Failure> {
+    forward::with_pod_forward(kubectl, pod, HTTP_PORT, |port| {
+        session::run(async {
+            http::metrics(&session::world(), "127.0.0.1", port).await.map_err(Failure::new)
+        })
+    })
+}
+
+/// Notes what a pod tells of its broker.
+fn add_pod_facts(facts: &mut Facts, cluster: &Value, pod: &Value, page: Option<&MetricsPage>) {
+    let mut brokers = cluster["status"]["brokers"].as_array().into_iter().flatten();
+    let name = name_of(pod);
+    let Some(broker_status) = brokers.find(|it| text(&it["pod"]) == name) else { return };
+    let id = broker_status["id"].as_i64().and_then(|id| i32::try_from(id).ok());
+    let Some(broker) = id.and_then(|id| facts.brokers.get_mut(&id)) else { return };
+    broker.is_fenced_by_user = broker_status["state"] == "Fenced";
+    let mut containers = pod["spec"]["containers"].as_array().into_iter().flatten();
+    let container = containers.find(|it| it["name"] == "broker");
+    broker.image = container.map(|it| text(&it["image"]).to_owned());
+    if let Some(page) = page {
+        page.apply_to(broker);
+    }
+}
+
+fn resource_facts(resource: &Value) -> ResourceFacts {
+    // What an older operator wrote, or a newer one, may look otherwise.
+    let conditions: Vec<Condition> =
+        serde_json::from_value(resource["status"]["conditions"].clone()).unwrap_or_default();
+    ResourceFacts {
+        kind: text(&resource["kind"]).to_owned(),
+        namespace: text(&resource["metadata"]["namespace"]).to_owned(),
+        name: name_of(resource),
+        conditions,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use diagnostics::facts::BrokerFacts;
+
+    #[test]
+    fn pod_provides_the_image_and_clock_offset_of_its_broker() {
+        let broker = json!({ "id": 7, "pod": "demo-7", "state": "Fenced" });
+        let cluster = json!({ "status": { "brokers": [broker] } });
+        let container = |name: &str, image: &str| json!({ "name": name, "image": image });
+        let containers = [container("sidecar", "x"), container("broker", "klamm:2")];
+        let pod = json!({ "metadata": { "name": "demo-7" }, "spec": { "containers": containers } });
+        let brokers = [(7, BrokerFacts::default())].into();
+        let mut facts = Facts { brokers, ..Default::default() };
+        let page = MetricsPage { text: String::new(), clock_ahead_ms: Some(9) };
+        add_pod_facts(&mut facts, &cluster, &pod, Some(&page));
+        assert_eq!(facts.brokers[&7].image.as_deref(), Some("klamm:2"));
+        assert_eq!(facts.brokers[&7].clock_ahead_ms, Some(9));
+        assert!(facts.brokers[&7].is_fenced_by_user);
+    }
+
+    #[test]
+    fn resource_facts_include_the_conditions() {
+        let ready = json!({
+            "type": "Ready", "status": "False", "reason": "Paused", "message": "",
+            "lastTransitionTime": "2026-11-21T09:00:00Z",
+        });
+        let resource = json!({
+            "kind": "Cluster",
+            "metadata": { "name": "demo", "namespace": "shop" },
+            "status": { "conditions": [ready] },
+        });
+        let facts = resource_facts(&resource);
+        assert_eq!((facts.to_string(), facts.conditions.len()), ("Cluster shop/demo".into(), 1));
+        assert_eq!(resource_facts(&json!({ "kind": "Topic" })).conditions, []);
+    }
+}

@@ -1,0 +1,188 @@
+//! kubectl as the way to the API server: it knows contexts, credentials, plugins and proxies as its user set them up.
+
+use std::io::Write as _;
+use std::process::{Child, Command, Stdio};
+
+use serde_json::{Value, json};
+
+use crate::failure::Failure;
+
+/// kubectl with the flags that choose a cluster and a namespace.
+#[derive(Clone, Debug)]
+pub(super) struct Kubectl {
+    flags: Vec<String>,
+}
+
+impl Kubectl {
+    pub(super) fn new(
+        namespace: Option<String>,
+        context: Option<String>,
+        kubeconfig: Option<String>,
+    ) -> Self {
+        let flags =
+            [("--namespace", namespace), ("--context", context), ("--kubeconfig", kubeconfig)];
+        let flags =
+            flags.into_iter().filter_map(|(flag, value)| Some(format!("{flag}={}", value?)));
+        Self { flags: flags.collect() }
+    }
+
+    /// The same for another namespace.
+    pub(super) fn in_namespace(&self, namespace: &str) -> Self {
+        let others = self.flags.iter().filter(|flag| !flag.starts_with("--namespace="));
+        let namespace = format!("--namespace={namespace}");
+        Self { flags: others.cloned().chain([namespace]).collect() }
+    }
+
+    /// What `kubectl get ARGUMENTS -o json` lists.
+    pub(super) fn get(&self, arguments: &[&str]) -> Result<Vec<Value>, Failure> {
+        let stdout = self.run(&[&["get", "-o", "json"], arguments].concat())?;
+        if stdout.is_empty() {
+            // With --ignore-not-found.
+            return Ok(Vec::new());
+        }
+        let mut list: Value = serde_json::from_slice(&stdout)
+            .map_err(|error| Failure::new(format!("kubectl returned invalid JSON: {error}")))?;
+        Ok(match list["items"].take() {
+            Value::Array(items) => items,
+            _ => vec![list],
+        })
+    }
+
+    /// What `kubectl ARGUMENTS` says.
+    pub(super) fn run(&self, arguments: &[&str]) -> Result<Vec<u8>, Failure> {
+        self.run_with_input(arguments, "")
+    }
+
+    /// Deletes this very object of the core group, and none that came in its place.
+    pub(super) fn delete(&self, plural: &str, object: &Value) -> Result<(), Failure> {
+        let meta = &object["metadata"];
+        let namespace = meta["namespace"].as_str().unwrap_or("default");
+        let path = format!("/api/v1/namespaces/{namespace}/{plural}/{}", name_of(object));
+        let options = json!({
+            "apiVersion": "v1", "kind": "DeleteOptions", "preconditions": { "uid": meta["uid"] },
+        });
+        self.run_with_input(&["delete", "--raw", &path, "-f", "-"], &options.to_string()).map(drop)
+    }
+
+    /// What `kubectl ARGUMENTS` says when it has read `input`.
+    fn run_with_input(&self, arguments: &[&str], input: &str) -> Result<Vec<u8>, Failure> {
+        let mut child = self.spawn_with_stdin(arguments, Stdio::piped())?;
+        if let Some(mut stdin) = child.stdin.take() {
+            // Who ends before it has read all says why.
+            let _ = stdin.write_all(input.as_bytes());
+        }
+        let output = child.wait_with_output().map_err(|error| spawn_failure(&error))?;
+        if output.status.success() {
+            return Ok(output.stdout);
+        }
+        let stderr = String::from_utf8_lossy(&output.stderr).trim().to_owned();
+        let hint = if stderr.contains("the server doesn't have a resource type") {
+            "the Klamm CRDs are missing; install the klamm-crds chart"
+        } else {
+            "this error comes from kubectl; check your context, namespace and permissions"
+        };
+        Err(Failure::new(stderr).hint(hint))
+    }
+
+    /// Starts `kubectl ARGUMENTS`, which is killed with us.
+    pub(super) fn spawn(&self, arguments: &[&str]) -> Result<Child, Failure> {
+        self.spawn_with_stdin(arguments, Stdio::null())
+    }
+
+    fn spawn_with_stdin(&self, arguments: &[&str], stdin: Stdio) -> Result<Child, Failure> {
+        let mut command = Command::new("kubectl");
+        // What follows `--` belongs to the program in the pod.
+        let (kubectl_args, pod_args) = arguments
+            .split_at(arguments.iter().position(|it| *it == "--").unwrap_or(arguments.len()));
+        command.args(kubectl_args).args(&self.flags).args(pod_args);
+        command.stdin(stdin).stdout(Stdio::piped()).stderr(Stdio::piped());
+        command.spawn().map_err(|error| spawn_failure(&error))
+    }
+
+    /// The Cluster of that name, or the only one there is.
+    pub(super) fn cluster(&self, name: Option<&str>) -> Result<Value, Failure> {
+        if let Some(name) = name {
+            let items = self.get(&["clusters.klamm.io", name])?;
+            return items
+                .into_iter()
+                .next()
+                .ok_or_else(|| Failure::new("kubectl returned no Cluster"));
+        }
+        let mut clusters = self.get(&["clusters.klamm.io"])?;
+        let names: Vec<String> = clusters.iter().map(name_of).collect();
+        match clusters.len() {
+            0 => Err(Failure::new("there is no Cluster in this namespace")
+                .hint("select another namespace with --namespace")),
+            1 => Ok(clusters.remove(0)),
+            _ => Err(Failure::usage(format!("there are several Clusters: {}", names.join(", ")))
+                .hint("select one with --cluster")),
+        }
+    }
+
+    /// The resources of a kind that name a Cluster: in its namespace, and in others if it allows that. Beside them why those
+    /// of other namespaces are missing, if they are.
+    pub(super) fn resources_of(
+        &self,
+        cluster: &Value,
+        kind: &str,
+    ) -> Result<(Vec<Value>, Option<Failure>), Failure> {
+        // An operator that predates Users has no CRD for them, and reports no security status.
+        if kind == "users.klamm.io" && cluster["status"]["security"].is_null() {
+            return Ok((Vec::new(), None));
+        }
+        if kind == "schemas.klamm.io" && cluster["spec"]["schemaRegistry"].is_null() {
+            return Ok((Vec::new(), None));
+        }
+        let is_shared =
+            matches!(text(&cluster["spec"]["allowedNamespaces"]["from"]), "All" | "Names");
+        let (mut items, partial_failure) =
+            match is_shared.then(|| self.get(&[kind, "--all-namespaces"])) {
+                Some(Ok(all)) => (all, None),
+                other => (self.get(&[kind])?, other.and_then(Result::err)),
+            };
+        items.retain(|it| refers_to(it, cluster));
+        Ok((items, partial_failure))
+    }
+}
+
+/// Whether a Topic or a ConsumerGroup is of this Cluster.
+fn refers_to(resource: &Value, cluster: &Value) -> bool {
+    let (cluster_ref, metadata) = (&resource["spec"]["clusterRef"], &cluster["metadata"]);
+    let namespace = cluster_ref.get("namespace").unwrap_or(&resource["metadata"]["namespace"]);
+    cluster_ref["name"] == metadata["name"] && *namespace == metadata["namespace"]
+}
+
+/// The name in an object's metadata.
+pub(super) fn name_of(object: &Value) -> String {
+    text(&object["metadata"]["name"]).to_owned()
+}
+
+/// A text; empty if it is none.
+pub(super) fn text(value: &Value) -> &str {
+    value.as_str().unwrap_or_default()
+}
+
+fn spawn_failure(error: &std::io::Error) -> Failure {
+    Failure::new(format!("cannot run kubectl: {error}"))
+        .hint("add kubectl to your PATH, or use `klamm` with --bootstrap")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn cluster_ref_matches_by_name_and_namespace() {
+        let cluster = json!({ "metadata": { "namespace": "kafka", "name": "demo" } });
+        for (namespace, cluster_ref, expected) in [
+            ("kafka", json!({ "name": "demo" }), true),
+            ("kafka", json!({ "name": "other" }), false),
+            ("kafka", json!({ "name": "demo", "namespace": "shop" }), false),
+            ("shop", json!({ "name": "demo" }), false),
+            ("shop", json!({ "name": "demo", "namespace": "kafka" }), true),
+        ] {
+            let topic = json!({ "metadata": { "namespace": namespace }, "spec": { "clusterRef": cluster_ref } });
+            assert_eq!(refers_to(&topic, &cluster), expected, "{topic}");
+        }
+    }
+}

@@ -1,0 +1,232 @@
+//! Asks for all that operating a cluster takes besides. Some of it only a Klamm tells, and only on an internal
+//! listener: where nobody answers that, the rest is known all the same.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use client::admin::{
+    BrokerDetails, ConfigEntry, ConfigResource, ConfigSource, DrainMode, FeatureDescription,
+    OffsetSpec,
+};
+use client::{Admin, Error, TopicPartition};
+
+use super::load::{add_offsets, load};
+use super::{
+    BrokerFacts, Facts, LeaseFacts, LevelFacts, OffsetFacts, PartitionFacts, TopicFacts, VoterFacts,
+};
+
+/// Topic settings that are known also where they hold their defaults, since findings look at them.
+const ALWAYS_COLLECTED: [&str; 6] = [
+    "cleanup.policy",
+    "local.retention.ms",
+    "min.insync.replicas",
+    "remote.storage.enable",
+    "retention.bytes",
+    "retention.ms",
+];
+
+/// Takes two samples, `watch` apart, and adds everything else that the Kafka API reports. `on_progress` receives the elapsed
+/// time once a second.
+///
+/// # Errors
+/// No broker returns the cluster metadata.
+pub async fn gather(
+    admin: &Admin,
+    watch: Duration,
+    on_progress: impl Fn(Duration),
+) -> Result<Facts, Error> {
+    let mut before = None;
+    if !watch.is_zero() {
+        before = Some(load(admin, usize::MAX).await?);
+        wait(admin, watch, on_progress).await;
+    }
+    let mut facts = load(admin, usize::MAX).await?;
+    if let Some(before) = before {
+        facts.compare(&before);
+    }
+    add_offsets(admin, OffsetSpec::Earliest, &mut facts, |partition, start| {
+        partition.start = Some(start)
+    })
+    .await;
+    add_reassignments(admin, &mut facts).await;
+    super::transactions::add_open(admin, &mut facts).await;
+    add_topic_settings(admin, &mut facts).await;
+    if facts.topics.values().any(TopicFacts::is_tiered) {
+        let set = |partition: &mut PartitionFacts, start| partition.local_start = Some(start);
+        add_offsets(admin, OffsetSpec::EarliestLocal, &mut facts, set).await;
+    }
+    add_broker_settings(admin, &mut facts).await;
+    match admin.describe_voters().await {
+        Ok(voters) => facts.voters = voters.into_iter().map(voter).collect(),
+        Err(error) => facts.record_unknown("the metadata quorum", &error),
+    }
+    match add_brokers(admin, &mut facts).await {
+        Ok(()) => {
+            add_maintenance(admin, &mut facts).await;
+            add_time_lags(admin, &mut facts).await;
+        }
+        Err(error) => facts.record_unknown(
+            "broker states, feature levels and tiered storage (requires an internal Klamm \
+             listener)",
+            &error,
+        ),
+    }
+    Ok(facts)
+}
+
+async fn wait(admin: &Admin, watch: Duration, on_progress: impl Fn(Duration)) {
+    let clock = &admin.cluster().world().clock;
+    let deadline = clock.tick() + watch;
+    while clock.tick() < deadline {
+        on_progress(watch.saturating_sub(deadline.saturating_sub(clock.tick())));
+        clock.sleep_until(deadline.min(clock.tick() + Duration::from_secs(1))).await;
+    }
+}
+
+async fn add_reassignments(admin: &Admin, facts: &mut Facts) {
+    let reassignments = match admin.list_reassignments().await {
+        Ok(reassignments) => reassignments,
+        Err(error) => return facts.record_unknown("reassignments", &error),
+    };
+    for partition in reassignments.into_keys() {
+        let topic = facts.topics.get_mut(&partition.topic);
+        if let Some(partition_facts) =
+            topic.and_then(|it| it.partitions.get_mut(&partition.partition))
+        {
+            partition_facts.is_moving = true;
+        }
+    }
+}
+
+async fn add_topic_settings(admin: &Admin, facts: &mut Facts) {
+    let names: Vec<String> = facts.topics.keys().cloned().collect();
+    let configs = match admin.describe_topic_configs(&names).await {
+        Ok(configs) => configs,
+        Err(error) => return facts.record_unknown("topic settings", &error),
+    };
+    for (name, settings) in configs {
+        if let Some(topic) = facts.topics.get_mut(&name) {
+            topic.config = non_default_settings(settings, &ALWAYS_COLLECTED);
+        }
+    }
+}
+
+async fn add_broker_settings(admin: &Admin, facts: &mut Facts) {
+    let serving = facts.brokers.iter().filter(|(_, broker)| broker.is_serving);
+    for id in serving.map(|(id, _)| *id).collect::<Vec<_>>() {
+        match admin.describe_configs(&ConfigResource::Broker(Some(id)), false).await {
+            Ok(settings) => {
+                if let Some(broker) = facts.brokers.get_mut(&id) {
+                    broker.settings =
+                        non_default_settings(settings, &[super::http::HTTP_LISTENER_KEY]);
+                }
+            }
+            Err(error) => facts.record_unknown(&format!("the settings of broker {id}"), &error),
+        }
+    }
+}
+
+/// Those that somebody has set, and some others.
+fn non_default_settings(
+    settings: BTreeMap<String, ConfigEntry>,
+    always: &[&str],
+) -> BTreeMap<String, String> {
+    let settings = settings.into_values().filter(|entry| {
+        let is_set = entry.source != ConfigSource::Default;
+        !entry.is_sensitive && (is_set || always.contains(&entry.name.as_str()))
+    });
+    settings.filter_map(|entry| Some((entry.name, entry.value?))).collect()
+}
+
+fn voter(status: client::admin::VoterStatus) -> VoterFacts {
+    let since_last_fetch_ms =
+        status.since_last_fetch.and_then(|elapsed| i64::try_from(elapsed.as_millis()).ok());
+    VoterFacts { id: status.id, lag: status.lag, since_last_fetch_ms }
+}
+
+/// Adds those that are down, and how the others are.
+///
+/// # Errors
+/// When nobody answers Klamm's own requests.
+pub async fn add_brokers(admin: &Admin, facts: &mut Facts) -> Result<(), Error> {
+    admin.describe_brokers().await?.iter().for_each(|details| add_broker(facts, details));
+    Ok(())
+}
+
+fn add_broker(facts: &mut Facts, details: &BrokerDetails) {
+    let broker = facts.brokers.entry(details.id).or_insert_with(|| BrokerFacts {
+        address: details.address.clone(),
+        rack: details.rack.clone(),
+        ..BrokerFacts::default()
+    });
+    broker.is_up = !details.is_fenced;
+    broker.is_leaving =
+        details.is_stopping || details.is_cordoned || details.drain != DrainMode::None;
+    broker.is_draining = details.drain == DrainMode::All;
+    if details.is_controller {
+        facts.controller = Some(details.id);
+    }
+}
+
+async fn add_maintenance(admin: &Admin, facts: &mut Facts) {
+    match admin.features().await {
+        Ok(features) => {
+            facts.features = features.into_iter().map(|(name, it)| (name, levels(&it))).collect();
+        }
+        Err(error) => facts.record_unknown("the feature levels", &error),
+    }
+    match admin.lease().await {
+        Ok(lease) => {
+            facts.lease = lease.map(|it| LeaseFacts { broker: it.broker, holder: it.holder });
+        }
+        Err(error) => facts.record_unknown("the disruption lease", &error),
+    }
+    match admin.bucket_error().await {
+        Ok(error) => facts.bucket_error = error,
+        Err(error) => facts.record_unknown("the bucket", &error),
+    }
+}
+
+fn levels(feature: &FeatureDescription) -> LevelFacts {
+    let max_level =
+        feature.brokers.iter().map(|(id, levels)| (*id, levels.map(|(_, max_level)| max_level)));
+    LevelFacts {
+        finalized: feature.finalized,
+        max_common_level: feature.max_common_level(),
+        max_levels: max_level.collect(),
+    }
+}
+
+/// Adds how old the first record is that each group has not read, where it lags.
+pub async fn add_time_lags(admin: &Admin, facts: &mut Facts) {
+    for name in facts.groups.keys().cloned().collect::<Vec<_>>() {
+        let lagging: BTreeMap<TopicPartition, i64> = facts.groups[&name]
+            .offsets
+            .iter()
+            .filter(|offset| facts.lag(offset) > 0 && has_leader(facts, offset))
+            .map(|it| (TopicPartition::new(&it.topic, it.partition), it.committed))
+            .collect();
+        if lagging.is_empty() {
+            continue;
+        }
+        let timestamps = match admin.list_timestamps(&lagging).await {
+            Ok(timestamps) => timestamps,
+            Err(error) => {
+                facts.record_unknown(&format!("the time lag of group {name}"), &error);
+                continue;
+            }
+        };
+        let now_ms = admin.cluster().world().clock.wall_ms();
+        let Some(group) = facts.groups.get_mut(&name) else { continue };
+        for offset in &mut group.offsets {
+            let timestamp = timestamps.get(&TopicPartition::new(&offset.topic, offset.partition));
+            offset.time_lag_ms = timestamp.map(|timestamp| (now_ms - timestamp).max(0));
+        }
+    }
+}
+
+fn has_leader(facts: &Facts, offset: &OffsetFacts) -> bool {
+    facts
+        .partition(&offset.topic, offset.partition)
+        .is_some_and(|partition| partition.leader.is_some())
+}

@@ -1,0 +1,232 @@
+//! What do resources say of themselves? Their conditions carry the reason, and what to do.
+
+use crds::cluster::{ClusterReason, FINALIZE_PENDING, ROLLOUT_BLOCKED, STORAGE_PENDING};
+use crds::conditions::{self, READY, STALLED};
+use crds::topic::RECORDS_LOST;
+use crds::{Condition, ConditionStatus};
+
+use super::{Finding, Urgency};
+use crate::facts::{Facts, ResourceFacts};
+
+/// Conditions that say, while they hold, that something waits for a person or for other brokers.
+const WAITING_CONDITIONS: [&str; 2] = [ROLLOUT_BLOCKED, STORAGE_PENDING];
+/// What follows it in a message is what a person can do.
+const HINT_SEPARATOR: &str = "; hint: ";
+/// Whoever is on the way is ready by then.
+const READY_GRACE_MS: i64 = 600_000;
+/// How long the loss of a topic is reported. Its condition stays.
+const LOSS_REPORTED_MS: i64 = 86_400_000;
+
+pub(super) fn find(facts: &Facts) -> Vec<Finding> {
+    let invalid = facts.file_errors.iter().map(|error| {
+        let (problem, hint) =
+            error.split_once(HINT_SEPARATOR).unwrap_or((error, "correct the file"));
+        Finding::new(Urgency::Soon, "invalid-file", problem, hint)
+    });
+    facts
+        .resources
+        .iter()
+        .flat_map(|resource| check_resource(facts, resource))
+        .chain(invalid)
+        .collect()
+}
+
+fn check_resource(facts: &Facts, resource: &ResourceFacts) -> Vec<Finding> {
+    let true_condition = |type_: &str| {
+        let condition = conditions::get(&resource.conditions, type_);
+        condition.filter(|it| it.status == ConditionStatus::True)
+    };
+    let ready = conditions::get(&resource.conditions, READY);
+    let mut findings = Vec::new();
+    if resource.has_ready_reason(ClusterReason::Hibernated) {
+        let remedy = match facts.is_kubernetes {
+            true => "start the brokers with `klamm resume`",
+            false => "set `hibernated: false` in its manifest",
+        };
+        let problem = format!("{resource} is hibernated: no brokers are running");
+        findings.push(Finding::new(Urgency::Sometime, "hibernated", problem, remedy));
+    }
+    if resource.has_ready_reason(ClusterReason::Paused) {
+        let problem = format!("{resource} is paused and is not being reconciled");
+        let remedy = "set `paused: false` in its spec";
+        findings.push(Finding::new(Urgency::Sometime, "paused", problem, remedy));
+    }
+    if let Some(ready) = ready.filter(|_| resource.has_ready_reason(ClusterReason::Fenced)) {
+        findings.push(condition_finding(resource, ready, Urgency::Sometime, "fenced"));
+    }
+    if let Some(ready) = ready.filter(|ready| is_overdue(facts, resource, ready)) {
+        findings.push(condition_finding(resource, ready, Urgency::Now, "not-ready"));
+    }
+    if let Some(ready) = ready.filter(|it| {
+        resource.has_ready_reason(ClusterReason::Draining) && it.message.contains(HINT_SEPARATOR)
+    }) {
+        findings.push(condition_finding(resource, ready, Urgency::Soon, "drain-blocked"));
+    }
+    if let Some(lost) =
+        true_condition(RECORDS_LOST).filter(|it| !is_older_than(facts, it, LOSS_REPORTED_MS))
+    {
+        findings.push(condition_finding(resource, lost, Urgency::Now, "records-lost"));
+    }
+    // One that ends by itself waits for nobody.
+    if let Some(upgrade) =
+        true_condition(FINALIZE_PENDING).filter(|it| it.message.contains(HINT_SEPARATOR))
+    {
+        findings.push(condition_finding(resource, upgrade, Urgency::Sometime, "not-finalized"));
+    }
+    for (type_, name) in [
+        (crds::cluster::RACK_UNKNOWN, "rack-unknown"),
+        (crds::cluster::NAMESPACE_UNWATCHED, "namespace-unwatched"),
+        (crds::topic::CONFIG_LEFTOVER, "config-leftover"),
+    ] {
+        findings.extend(
+            true_condition(type_).map(|it| condition_finding(resource, it, Urgency::Soon, name)),
+        );
+    }
+    if let Some(stalled) = true_condition(STALLED) {
+        findings.push(condition_finding(resource, stalled, Urgency::Now, "stalled"));
+    }
+    // While one is restarted, the others wait for it.
+    let is_reportable = |type_: &&str| *type_ != ROLLOUT_BLOCKED || facts.lease.is_none();
+    let waiting = WAITING_CONDITIONS.into_iter().filter(is_reportable).filter_map(true_condition);
+    findings.extend(waiting.map(|it| condition_finding(resource, it, Urgency::Soon, "waiting")));
+    findings
+}
+
+/// Whether a Cluster should be ready, and is not. If no broker answers, that is so from the first moment on.
+fn is_overdue(facts: &Facts, resource: &ResourceFacts, ready: &Condition) -> bool {
+    use ClusterReason::{Deleting, Fenced, Hibernated, Paused};
+    let is_intentional =
+        [Deleting, Fenced, Hibernated, Paused].into_iter().any(|it| resource.has_ready_reason(it));
+    let is_stalled = conditions::get(&resource.conditions, STALLED).is_some();
+    let is_ready = ready.status == ConditionStatus::True;
+    if resource.kind != "Cluster" || is_ready || is_intentional || is_stalled {
+        return false;
+    }
+    facts.brokers.is_empty() || is_older_than(facts, ready, READY_GRACE_MS)
+}
+
+fn is_older_than(facts: &Facts, condition: &Condition, age_ms: i64) -> bool {
+    let since = condition.last_transition_time.parse::<jiff::Timestamp>();
+    since.is_ok_and(|time| facts.collected_at_ms - time.as_millisecond() > age_ms)
+}
+
+/// What a condition says, divided into the problem and what to do.
+fn condition_finding(
+    resource: &ResourceFacts,
+    condition: &Condition,
+    urgency: Urgency,
+    name: &'static str,
+) -> Finding {
+    let (message, hint) =
+        condition.message.split_once(HINT_SEPARATOR).unwrap_or((condition.message.as_str(), ""));
+    let remedy = match hint {
+        "" => format!("docs/reference/resources.md explains {}", condition.reason),
+        hint => hint.to_owned(),
+    };
+    Finding::new(urgency, name, format!("{resource}: {}: {message}", condition.reason), remedy)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::facts::BrokerFacts;
+
+    fn findings_for(
+        kind: &str,
+        conditions: &[(&str, &str, &str)],
+    ) -> Vec<(&'static str, String, String)> {
+        let to_condition = |(type_, reason, message): &(&str, &str, &str)| Condition {
+            type_: (*type_).to_owned(),
+            status: (!["BrokerDown", "Hibernated"].contains(reason)).into(),
+            reason: (*reason).to_owned(),
+            message: (*message).to_owned(),
+            observed_generation: None,
+            last_transition_time: String::new(),
+        };
+        let resource = ResourceFacts {
+            kind: kind.to_owned(),
+            namespace: "default".to_owned(),
+            name: "demo".to_owned(),
+            conditions: conditions.iter().map(to_condition).collect(),
+        };
+        let facts = Facts { resources: vec![resource], ..Default::default() };
+        find(&facts).into_iter().map(|it| (it.name, it.problem, it.remedy)).collect()
+    }
+
+    #[test]
+    fn ready_resource_has_no_findings() {
+        assert_eq!(findings_for("Cluster", &[(READY, "Available", "3 of 3 brokers serve")]), []);
+        assert_eq!(findings_for("Topic", &[]), []);
+    }
+
+    #[test]
+    fn stalled_resource_reports_its_hint() {
+        let lost = "a machine does not answer; hint: taint it if it is off";
+        let findings =
+            findings_for("Cluster", &[(READY, "NodeLost", lost), (STALLED, "NodeLost", lost)]);
+        let problem = "Cluster default/demo: NodeLost: a machine does not answer".to_owned();
+        assert_eq!(findings, [("stalled", problem, "taint it if it is off".to_owned())]);
+        let findings = findings_for("Topic", &[(STALLED, "Conflict", "orders is another's")]);
+        assert!(findings[0].2.contains("explains Conflict"), "{findings:#?}");
+    }
+
+    #[test]
+    fn unreachable_cluster_is_reported_as_not_ready() {
+        let findings = findings_for("Cluster", &[(READY, "BrokerDown", "the image is not there")]);
+        let problem = "Cluster default/demo: BrokerDown: the image is not there";
+        assert_eq!((findings[0].0, findings[0].1.as_str()), ("not-ready", problem));
+    }
+
+    #[test]
+    fn cluster_has_a_grace_period_to_become_ready() {
+        let ready = Condition {
+            type_: READY.to_owned(),
+            status: false.into(),
+            reason: "Creating".to_owned(),
+            message: "2 of 3 brokers serve".to_owned(),
+            observed_generation: None,
+            last_transition_time: "2026-11-21T09:00:00Z".to_owned(),
+        };
+        let resource = ResourceFacts {
+            kind: "Cluster".to_owned(),
+            namespace: "default".to_owned(),
+            name: "demo".to_owned(),
+            conditions: vec![ready],
+        };
+        let mut facts = Facts { resources: vec![resource], ..Default::default() };
+        facts.brokers.insert(1, BrokerFacts::default());
+        let mut count_after = |minutes: i64| {
+            facts.collected_at_ms = 1_795_251_600_000 + minutes * 60_000;
+            find(&facts).len()
+        };
+        assert_eq!([count_after(5), count_after(15)], [0, 1]);
+    }
+
+    #[test]
+    fn hibernated_paused_and_blocked_clusters_are_reported() {
+        let names = |conditions: &[(&str, &str, &str)]| {
+            findings_for("Cluster", conditions).into_iter().map(|it| it.0).collect::<Vec<_>>()
+        };
+        assert_eq!(names(&[(READY, "Hibernated", "")]), ["hibernated"]);
+        assert_eq!(names(&[(READY, "Paused", "")]), ["paused"]);
+        assert_eq!(names(&[(ROLLOUT_BLOCKED, "CannotBeMissed", "broker 1 is down")]), ["waiting"]);
+    }
+
+    #[test]
+    fn fenced_broker_is_reported() {
+        let fenced = "2 of 3 brokers serve, and one is kept stopped; hint: `kubectl klamm unfence`";
+        let findings = findings_for("Cluster", &[(READY, "Fenced", fenced)]);
+        assert_eq!((findings[0].0, findings[0].2.as_str()), ("fenced", "`kubectl klamm unfence`"));
+    }
+
+    #[test]
+    fn pending_upgrade_is_reported_only_if_finalization_is_manual() {
+        let findings = |message| findings_for("Cluster", &[(FINALIZE_PENDING, "Soaking", message)]);
+        assert_eq!(findings("it is final from tomorrow on"), []);
+        let findings = findings("it is final when you say so; hint: `klamm cluster finalize`");
+        assert_eq!(
+            (findings[0].0, findings[0].2.as_str()),
+            ("not-finalized", "`klamm cluster finalize`")
+        );
+    }
+}

@@ -1,0 +1,179 @@
+//! What a cluster goes on with whose quorum has lost its majority, and with it decisions that nobody knows.
+//!
+//! The majority may have given away epochs and ids that the rest has never heard of, and a broker may still
+//! use one. So whoever goes on skips more of each than anybody can have used, and what was decided under
+//! the lost ones is older than what is decided from here on.
+
+use crate::ids::{BrokerId, LeaderEpoch};
+use crate::metadata::brokers::change_broker_record;
+use crate::metadata::controller::Controller;
+use crate::metadata::image::{Broker, Image, Partition};
+use crate::metadata::partitions::PartitionChangeBuilder;
+use crate::metadata::record::Record;
+
+/// Leader and partition epochs that are skipped: in a thousand recoveries they do not run out.
+const EPOCHS_SKIPPED: i32 = 1 << 20;
+/// Epochs of brokers that are skipped.
+const BROKER_EPOCHS_SKIPPED: i64 = 1 << 32;
+/// Producer ids that are skipped.
+pub(super) const PRODUCER_IDS_SKIPPED: i64 = 1 << 40;
+
+/// Whether a cluster has lost decisions between two leader epochs of a partition: it was recovered, or restored.
+pub fn is_epoch_skip(earlier: LeaderEpoch, later: LeaderEpoch) -> bool {
+    later.0.saturating_sub(earlier.0) >= EPOCHS_SKIPPED
+}
+
+impl Controller<'_> {
+    /// What changes when this state is all that is left, and the disks of the brokers `gone` are not. `id` is chosen by
+    /// chance, for the life that begins ([`Life::id`](super::Life::id)).
+    pub fn quorum_recovery_records(
+        &self,
+        lost_brokers: &[BrokerId],
+        id: wire::Uuid,
+    ) -> Vec<Record> {
+        let mut records = vec![
+            Record::BrokerEpochs { last: self.image.last_broker_epoch() + BROKER_EPOCHS_SKIPPED },
+            Record::ProducerIds { next: self.image.next_producer_id() + PRODUCER_IDS_SKIPPED },
+        ];
+        if self.image.lease().is_some() {
+            // Who held it may have been told that it has ended.
+            records.push(Record::Lease { lease: None });
+        }
+        if let Some(incarnation) = self.image.incarnation() {
+            records.push(Record::ClusterIncarnation { incarnation: Some(incarnation.next(id)) });
+        }
+        let mut image = self.image.clone();
+        for id in lost_brokers {
+            if let Some(broker) = image.broker(*id) {
+                let fenced =
+                    change_broker_record(*id, &Broker { fenced: true, ..Broker::clone(broker) });
+                image.apply(&fenced);
+                records.push(fenced);
+            }
+        }
+        for topic in image.topics() {
+            let min_isr = self.min_isr(topic);
+            records.extend((0..).zip(&topic.partitions).map(|(index, partition)| {
+                let mut next = without_lost_brokers(&image, partition, lost_brokers, min_isr);
+                if image.has_unclean_recovery() {
+                    next = await_unclean_recovery(next, lost_brokers);
+                }
+                let partition = Partition {
+                    leader_epoch: LeaderEpoch(skip_epochs(next.leader_epoch.0)),
+                    partition_epoch: skip_epochs(next.partition_epoch),
+                    ..next
+                };
+                Record::Partition { topic_id: topic.id, index, partition }
+            }));
+        }
+        records
+    }
+}
+
+/// A partition without those who are gone. Where nobody else has all committed records they keep their
+/// standing: their disks may still be found.
+fn without_lost_brokers(
+    image: &Image,
+    partition: &Partition,
+    lost_brokers: &[BrokerId],
+    min_isr: usize,
+) -> Partition {
+    let mut next = partition.clone();
+    for id in lost_brokers {
+        let has_survivor = next.isr.iter().chain(&next.elr).any(|id| !lost_brokers.contains(id));
+        let change = PartitionChangeBuilder::new(image, &next, min_isr);
+        let change = if has_survivor {
+            change.mark_log_incomplete(*id, true)
+        } else {
+            change.remove_from_isr(*id)
+        };
+        next = change.build().unwrap_or(next);
+    }
+    next
+}
+
+/// The lost majority may have removed the survivors from the ISR, so none of them is known to be complete. An unclean recovery
+/// elects the best log, and records where it ends.
+fn await_unclean_recovery(mut partition: Partition, lost_brokers: &[BrokerId]) -> Partition {
+    let mut members = [&partition.last_known_elr[..], &partition.elr, &partition.isr].concat();
+    members.retain(|id| !lost_brokers.contains(id));
+    if partition.replicas.len() == 1 || !partition.isr.iter().any(|id| members.contains(id)) {
+        return partition;
+    }
+    // The election waits for the last one.
+    members.sort_by_key(|id| partition.leader == Some(*id));
+    partition.last_known_elr = members;
+    (partition.leader, partition.isr, partition.elr) = (None, Vec::new(), Vec::new());
+    partition
+}
+
+pub(super) fn skip_epochs(epoch: i32) -> i32 {
+    epoch.checked_add(EPOCHS_SKIPPED).expect("epochs outlast the recoveries")
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::ids::BrokerId;
+    use crate::metadata::invariants_test::{Cluster, registration};
+    use crate::metadata::{ClusterIncarnation, Decision, Lease};
+
+    const INCARNATION_ID: wire::Uuid = wire::Uuid([5; 16]);
+
+    fn recover(cluster: &mut Cluster, lost_brokers: &[i32]) {
+        let lost_brokers: Vec<BrokerId> = lost_brokers.iter().copied().map(BrokerId).collect();
+        cluster.run(|c| Decision {
+            records: c.quorum_recovery_records(&lost_brokers, INCARNATION_ID),
+            reply: (),
+        });
+    }
+
+    #[test]
+    fn surviving_members_wait_for_an_unclean_recovery() {
+        for (before, lost_brokers, after, candidates) in [
+            ("2/1,2,3/1,2,3", &[2, 3][..], "-/1,2,3/", &[1][..]),
+            ("2/1,2,3/2,1", &[2, 3], "-/1,2,3/", &[1]),
+            ("3/2,3,4/2,3,4", &[2, 3], "-/2,3,4/", &[4]),
+            // Nobody else has them: the disks may be found.
+            ("2/2,3/2,3", &[2, 3], "-/2,3/3/2", &[]),
+            ("2/1,2,3/2,3", &[2, 3], "-/1,2,3/3/2", &[]),
+            ("1/1,4/1,4", &[2, 3], "-/1,4/", &[4, 1]),
+            ("4/4/4", &[2, 3], "4/4/4", &[]),
+        ] {
+            let mut cluster = Cluster::with_brokers(4).with_setting("min.insync.replicas", "2");
+            cluster.set_partition(before);
+            recover(&mut cluster, lost_brokers);
+            assert_eq!(cluster.partition_state(), after, "{before} without {lost_brokers:?}");
+            let topic = cluster.image.topics().next().unwrap();
+            assert!(topic.partitions[0].last_known_elr.iter().map(|it| &it.0).eq(candidates));
+            assert!(cluster.image.live_brokers().all(|(id, _)| !lost_brokers.contains(&id.0)));
+        }
+    }
+
+    #[test]
+    fn epochs_and_ids_of_the_lost_majority_are_not_reused() {
+        let mut cluster = Cluster::with_brokers(3);
+        cluster.create("orders", 2, 3);
+        cluster.run(|c| c.allocate_producer_ids());
+        let lease = Lease { broker: BrokerId(1), holder: "a".into(), ttl_ms: 1000 };
+        cluster.run(|c| c.acquire_lease(lease, false, &[])).unwrap();
+        cluster.run(|c| c.start_first_incarnation(wire::Uuid([4; 16])));
+        let before = cluster.image.clone();
+        recover(&mut cluster, &[]);
+        let after = &cluster.image;
+        for (old, new) in [0, 1].map(|index| {
+            let partition_in =
+                |image: &crate::metadata::Image| image.partition("orders", index).cloned();
+            (partition_in(&before).unwrap(), partition_in(after).unwrap())
+        }) {
+            assert!(new.leader_epoch.0 > old.leader_epoch.0 + 1_000_000);
+            assert!(new.partition_epoch > old.partition_epoch + 1_000_000);
+            assert_eq!(new.replicas, old.replicas);
+        }
+        assert!(after.next_producer_id() > before.next_producer_id() + 1_000_000_000);
+        assert!(after.lease().is_none());
+        // What an earlier life still does in the bucket is over, and a rival of this one is known as such.
+        assert_eq!(after.incarnation(), Some(ClusterIncarnation { number: 2, id: INCARNATION_ID }));
+        let epoch = cluster.run(|c| c.register_broker(registration(4, 1))).unwrap();
+        assert!(epoch > 1_000_000_000);
+    }
+}

@@ -1,0 +1,198 @@
+//! A read-only copy: a cluster that shows the topics of another one as they are in its bucket, and leaves the bucket
+//! alone. The other one may live on; the copy follows what that writes of itself there.
+//!
+//! Nobody writes to these topics, so their replicas hold nothing: a leader begins behind what is in the bucket, and
+//! does so again, under another epoch, when there is more. Groups are the copy's own.
+
+use std::sync::Arc;
+
+use super::{ClusterIncarnation, RestoreError};
+use crate::ids::LeaderEpoch;
+use crate::metadata::controller::{Controller, Decision};
+use crate::metadata::image::{Image, Partition, Topic};
+use crate::metadata::internal::{SCHEMA_REGISTRY, is_internal};
+use crate::metadata::record::{Record, Resource};
+
+impl Controller<'_> {
+    /// Has this cluster show the topics of the one whose state this is, as that has written it last. It is a copy from
+    /// then on, for ever.
+    pub fn sync_read_only_copy(&self, source: &Image) -> Decision<Result<(), RestoreError>> {
+        match self.read_only_copy_records(source) {
+            Ok(records) => Decision { records, reply: Ok(()) },
+            Err(error) => Decision::reply_only(Err(error)),
+        }
+    }
+
+    fn read_only_copy_records(&self, source: &Image) -> Result<Vec<Record>, RestoreError> {
+        self.check_restorable(source)?;
+        if !self.image.is_read_only_copy() && !self.awaits_restore() {
+            return Err(RestoreError::NotNew);
+        }
+        let mut records = Vec::new();
+        if !self.image.is_read_only_copy() {
+            records.push(Record::ClusterIncarnation {
+                incarnation: Some(ClusterIncarnation::READ_ONLY_COPY),
+            });
+        }
+        let is_exposed =
+            |topic: &&Arc<Topic>| !is_internal(&topic.name) || &*topic.name == SCHEMA_REGISTRY;
+        let existing = self.image.topics().filter(is_exposed);
+        let removed = existing.filter(|topic| source.topic_by_id(topic.id).is_none());
+        records.extend(removed.map(|topic| Record::RemoveTopic { id: topic.id }));
+        for topic in source.topics().filter(is_exposed) {
+            records.extend(match self.image.topic_by_id(topic.id) {
+                Some(existing) => self.update_topic(existing, topic),
+                None => {
+                    self.recreate_topic(topic, |index| topic.manifest_pointers.get(&index).copied())
+                        .0
+                }
+            });
+            records.extend(self.sync_topic_configs(topic, source));
+        }
+        Ok(records)
+    }
+
+    /// What has come to a topic since it was looked at.
+    fn update_topic(&self, existing: &Topic, topic: &Topic) -> Vec<Record> {
+        let (topic_id, pointer_of) =
+            (topic.id, |index: i32| topic.manifest_pointers.get(&index).copied());
+        let mut records = self.recreate_partitions(topic, existing.partitions.len(), pointer_of);
+        for (index, partition) in (0..).zip(&existing.partitions) {
+            let Some(pointer) = pointer_of(index) else { continue };
+            let current_pointer = existing.manifest_pointers.get(&index);
+            let end = current_pointer.map_or(0, |current_pointer| current_pointer.end);
+            // A store may give an older state than the last time: what readers were shown stays.
+            if current_pointer == Some(&pointer) || pointer.end < end {
+                continue;
+            }
+            records.push(Record::ManifestPointer { topic_id, index, pointer });
+            if pointer.end > end {
+                // Whoever takes a role looks whether its log lacks something.
+                let last_epoch = partition.leader_epoch.max(pointer.epoch);
+                let partition = Partition {
+                    leader_epoch: LeaderEpoch(last_epoch.0 + 1),
+                    partition_epoch: partition.partition_epoch + 1,
+                    ..partition.clone()
+                };
+                records.push(Record::Partition { topic_id, index, partition });
+            }
+        }
+        records
+    }
+
+    /// Gives a topic the settings that it has there.
+    fn sync_topic_configs(&self, topic: &Topic, source: &Image) -> Vec<Record> {
+        let resource = Resource::Topic(Arc::clone(&topic.name));
+        let source_configs = source.config(&resource);
+        // With a topic go its settings, also if another one has its name.
+        let existing = self.image.topic_by_id(topic.id).map(|_| self.image.config(&resource));
+        let existing = existing.unwrap_or_default();
+        let removed =
+            existing.keys().filter(|key| !source_configs.contains_key(*key)).map(|key| (key, None));
+        let changed =
+            source_configs.iter().filter(|(key, value)| existing.get(*key) != Some(*value));
+        let changed = changed.map(|(key, value)| (key, Some(value.as_str().into())));
+        let record = |(key, value): (&String, Option<Arc<str>>)| Record::Config {
+            resource: resource.clone(),
+            key: key.as_str().into(),
+            value,
+        };
+        removed.chain(changed).map(record).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::metadata::invariants_test::{Cluster, new_topic};
+    use crate::metadata::{
+        CONSUMER_OFFSETS, FeatureUpdate, METADATA_VERSION, NewPartitions, TopicRef, UpdateType,
+    };
+    use crate::tier::{ManifestPointer, ObjectId};
+
+    /// What there is of a partition of `orders` becomes this.
+    fn set_pointer(source: &mut Image, index: i32, generation: i32, end: i64) -> ManifestPointer {
+        let topic_id = source.topic("orders").unwrap().id;
+        let (epoch, manifest) = (LeaderEpoch(3), ObjectId(generation.unsigned_abs().into()));
+        let pointer = ManifestPointer {
+            start: 0,
+            end,
+            cleaned_offset: 0,
+            generation,
+            epoch,
+            manifest,
+            crc: 5,
+        };
+        source.apply(&Record::ManifestPointer { topic_id, index, pointer });
+        pointer
+    }
+
+    #[test]
+    fn read_only_copy_follows_the_source_cluster() {
+        let mut source = Cluster::with_brokers(3);
+        source.create("orders", 2, 3);
+        source.create("old", 1, 1);
+        source.create(CONSUMER_OFFSETS, 1, 1);
+        set_pointer(&mut source.image, 1, 1, 10);
+        let mut copy = Cluster::with_brokers(2).with_setting("klamm.tier.restore", "read-only");
+        let create = |copy: &mut Cluster, name: &str| {
+            let topics = vec![new_topic(name, 1, 1)];
+            copy.run(|c| c.create_topics(topics, false)).remove(0).1.is_ok()
+        };
+        assert!(!create(&mut copy, CONSUMER_OFFSETS), "with a topic it would be no new cluster");
+        let sync = |copy: &mut Cluster, source: &Cluster| {
+            copy.run(|c| c.sync_read_only_copy(&source.image)).unwrap();
+            let records = copy.log.len();
+            copy.run(|c| c.sync_read_only_copy(&source.image)).unwrap();
+            assert_eq!(copy.log.len(), records, "there is nothing new");
+            copy.image.topics().map(|topic| topic.name.to_string()).collect::<Vec<_>>()
+        };
+        assert_eq!(sync(&mut copy, &source), ["old", "orders"]);
+        copy.run(|c| c.start_first_incarnation(wire::Uuid([1; 16])));
+        assert!(
+            copy.image.is_read_only_copy() && copy.image.incarnation().is_none(),
+            "the bucket is another's"
+        );
+        let epoch = |copy: &Cluster| copy.image.partition("orders", 1).unwrap().leader_epoch.0;
+        let epoch_before = epoch(&copy);
+
+        let pointer = set_pointer(&mut source.image, 1, 2, 30);
+        source.run(|c| c.delete_topics(vec![TopicRef::Name("old".to_owned())]));
+        let topic = "orders".to_owned();
+        let request = NewPartitions { topic, count: 3, assignments: None };
+        source.run(|c| c.create_partitions(vec![request], false));
+        set_pointer(&mut source.image, 2, 1, 5);
+        assert_eq!(sync(&mut copy, &source), ["orders"]);
+        let topic = copy.image.topic("orders").unwrap();
+        assert_eq!((topic.partitions.len(), topic.manifest_pointers.get(&1)), (3, Some(&pointer)));
+        assert_eq!(epoch(&copy), epoch_before + 1, "its leader looks again");
+        assert!(topic.partitions[2].leader_epoch > LeaderEpoch(3), "it was led before");
+        assert!(!create(&mut copy, "mine") && create(&mut copy, CONSUMER_OFFSETS));
+        assert_eq!(sync(&mut copy, &source), [CONSUMER_OFFSETS, "orders"]);
+
+        let mut stale = source.image.clone();
+        set_pointer(&mut stale, 1, 1, 10);
+        copy.run(|c| c.sync_read_only_copy(&stale)).unwrap();
+        assert_eq!(copy.image.topic("orders").unwrap().manifest_pointers.get(&1), Some(&pointer));
+    }
+
+    #[test]
+    fn safe_downgrade_is_rejected_for_a_read_only_copy() {
+        let mut source = Cluster::with_brokers(1);
+        source.create("orders", 1, 1);
+        let mut copy = Cluster::with_brokers(1).with_setting("klamm.tier.restore", "read-only");
+        copy.run(|c| c.sync_read_only_copy(&source.image)).unwrap();
+        let (name, update) = (METADATA_VERSION.to_owned(), UpdateType::SafeDowngrade);
+        let update = FeatureUpdate { name, level: 2, update };
+        let error = copy.run(|c| c.update_features(&[update], false)).unwrap_err().to_string();
+        assert!(error.contains("this cluster is a read-only copy; hint: "), "{error}");
+    }
+
+    #[test]
+    fn cluster_with_its_own_topics_cannot_become_a_copy() {
+        let (source, mut old) = (Cluster::with_brokers(1), Cluster::with_brokers(1));
+        old.create("mine", 1, 1);
+        let mut old = old.with_setting("klamm.tier.restore", "read-only");
+        assert_eq!(old.run(|c| c.sync_read_only_copy(&source.image)), Err(RestoreError::NotNew));
+    }
+}

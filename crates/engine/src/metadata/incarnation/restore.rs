@@ -1,0 +1,274 @@
+//! A new cluster goes on with what an earlier one has left in its bucket: topics, settings, and all that was copied. Brokers
+//! are no part of that: partitions are placed anew, on those that are here. One that only shows it is in `mirrored.rs`.
+//!
+//! Nothing has to be brought: a leader that lacks what is in the bucket begins behind it.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
+
+use config::{ConfigError, Restore};
+
+use super::ClusterIncarnation;
+use super::quorum_recovery::{PRODUCER_IDS_SKIPPED, skip_epochs};
+use crate::ids::{LeaderEpoch, Offset, TopicId};
+use crate::metadata::controller::{Controller, Decision};
+use crate::metadata::features::{LEVEL_TIERED_STORAGE, LevelTooLow};
+use crate::metadata::image::{Image, Partition, Topic};
+use crate::metadata::placement::assign_replicas;
+use crate::metadata::record::{Record, Resource};
+use crate::metadata::topics::placement_start;
+use crate::tier::ManifestPointer;
+
+/// What an earlier cluster has left in its bucket.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RestoreSource {
+    /// Its state, as it has written it last.
+    pub image: Image,
+    /// What is there of its partitions, which may be more than the state knows.
+    pub manifest_pointers: BTreeMap<(TopicId, i32), ManifestPointer>,
+}
+
+/// A topic that has come back.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RestoredTopic {
+    /// Its name.
+    pub name: Arc<str>,
+    /// Which offsets its partitions have, by index; none where nothing was copied: these begin empty.
+    pub offsets: Vec<Range<Offset>>,
+    /// How many replicas each partition lacks, for want of brokers.
+    pub replicas_missing: usize,
+}
+
+/// Why nothing comes back.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum RestoreError {
+    /// What is in the bucket cannot be noted.
+    #[error(transparent)]
+    LevelTooLow(#[from] LevelTooLow),
+    /// It would take the place of something.
+    #[error("the cluster has or previously had topics; hint: restore into a new cluster")]
+    NotNew,
+    /// Nobody could hold anything.
+    #[error("no broker is available for new replicas yet")]
+    NoBrokers,
+    /// A newer build may have written it.
+    #[error(
+        "topic {topic}: {error}; hint: use the version of klamm that wrote this setting, or a \
+         newer one"
+    )]
+    Settings {
+        /// The topic.
+        topic: Arc<str>,
+        /// What this build does not take.
+        error: ConfigError,
+    },
+}
+
+impl Controller<'_> {
+    /// Whether this cluster is new, and is to begin with what is in its bucket. Until then it has no topics.
+    pub fn awaits_restore(&self) -> bool {
+        self.settings.broker.tier_restore != Restore::Disabled && self.is_new()
+    }
+
+    /// Whether the topics of another cluster can be had here.
+    pub(super) fn check_restorable(&self, previous: &Image) -> Result<(), RestoreError> {
+        self.require_level(LEVEL_TIERED_STORAGE)?;
+        if self.candidates().is_empty() {
+            return Err(RestoreError::NoBrokers);
+        }
+        for topic in previous.topics() {
+            let overrides = previous.config(&Resource::Topic(Arc::clone(&topic.name)));
+            // Whoever decides about it later relies on them.
+            self.settings.topic(&overrides).map_err(|error| {
+                let topic = Arc::clone(&topic.name);
+                RestoreError::Settings { topic, error }
+            })?;
+        }
+        Ok(())
+    }
+
+    fn is_new(&self) -> bool {
+        let was_initialized = self.image.incarnation().is_some() || self.image.is_read_only_copy();
+        !was_initialized && self.image.topics().next().is_none()
+    }
+
+    /// How many more brokers it takes until each partition of an earlier cluster can have as many replicas as it had.
+    pub fn brokers_missing(&self, previous: &Image) -> usize {
+        let required =
+            previous.topics().map(|topic| replication_factor_of(topic)).max().unwrap_or(1);
+        required.saturating_sub(self.candidates().len())
+    }
+
+    /// Makes this new cluster go on with what an earlier one has left, in another `life`, which has the bucket by now.
+    pub fn restore(
+        &self,
+        source: &RestoreSource,
+        incarnation: ClusterIncarnation,
+    ) -> Decision<Result<Vec<RestoredTopic>, RestoreError>> {
+        match self.restore_records(source, incarnation) {
+            Ok((records, restored)) => Decision { records, reply: Ok(restored) },
+            Err(error) => Decision::reply_only(Err(error)),
+        }
+    }
+
+    fn restore_records(
+        &self,
+        source: &RestoreSource,
+        incarnation: ClusterIncarnation,
+    ) -> Result<(Vec<Record>, Vec<RestoredTopic>), RestoreError> {
+        let previous = &source.image;
+        self.check_restorable(previous)?;
+        if !self.is_new() {
+            return Err(RestoreError::NotNew);
+        }
+        let next = previous.next_producer_id() + PRODUCER_IDS_SKIPPED;
+        let mut records = vec![
+            Record::ClusterIncarnation { incarnation: Some(incarnation) },
+            Record::ProducerIds { next },
+        ];
+        let mut restored = Vec::new();
+        for topic in previous.topics() {
+            let pointer_of = |index: i32| source.manifest_pointers.get(&(topic.id, index)).copied();
+            let (mut topic_records, summary) = self.recreate_topic(topic, pointer_of);
+            for record in topic_records.iter_mut().filter(|_| self.image.has_unclean_recovery()) {
+                // Records that were not uploaded are lost, and groups may have read them.
+                if let Record::Partition { index, partition, .. } = record {
+                    let earlier = topic.partition(*index).map(|it| it.truncations.clone());
+                    partition.truncations = earlier.unwrap_or_default();
+                    partition
+                        .record_truncation(pointer_of(*index).map_or(0, |pointer| pointer.end));
+                }
+            }
+            records.extend(topic_records);
+            restored.push(summary);
+        }
+        let is_restored = |record: &Record| match record {
+            // Other brokers have other needs.
+            Record::Config { resource, .. } => !matches!(resource, Resource::Broker(_)),
+            Record::PendingRemoteDeletion { .. } | Record::Security(_) => true,
+            _ => false,
+        };
+        records.extend(previous.to_records().into_iter().filter(is_restored));
+        records.iter().try_for_each(|record| self.require_level(record.level()))?;
+        Ok((records, restored))
+    }
+
+    /// A topic as it was, on other brokers. Who declares it has to say so again.
+    pub(super) fn recreate_topic(
+        &self,
+        topic: &Topic,
+        pointer_of: impl Fn(i32) -> Option<ManifestPointer>,
+    ) -> (Vec<Record>, RestoredTopic) {
+        let mut records = vec![Record::Topic { id: topic.id, name: topic.name.clone() }];
+        records.extend(self.recreate_partitions(topic, 0, &pointer_of));
+        let offsets = |index| pointer_of(index).map_or(0..0, |pointer| pointer.start..pointer.end);
+        let restored = RestoredTopic {
+            name: topic.name.clone(),
+            offsets: (0..).take(topic.partitions.len()).map(offsets).collect(),
+            replicas_missing: replication_factor_of(topic).saturating_sub(self.candidates().len()),
+        };
+        (records, restored)
+    }
+
+    /// Its partitions from the index `first` on, under epochs that no leader of theirs has had.
+    pub(super) fn recreate_partitions(
+        &self,
+        topic: &Topic,
+        first: usize,
+        pointer_of: impl Fn(i32) -> Option<ManifestPointer>,
+    ) -> Vec<Record> {
+        let (topic_id, candidates) = (topic.id, self.candidates());
+        let old_partitions = topic.partitions.get(first..).unwrap_or_default();
+        let replicas = replication_factor_of(topic).min(candidates.len());
+        let assignments =
+            assign_replicas(&candidates, old_partitions.len(), replicas, placement_start(topic_id));
+        let mut records = Vec::with_capacity(2 * old_partitions.len());
+        for (record, old) in
+            self.new_partitions(topic_id, first, assignments).into_iter().zip(old_partitions)
+        {
+            let Record::Partition { index, partition, .. } = record else { continue };
+            let pointer = pointer_of(index);
+            // The state may not know the last leaders.
+            let last_epoch =
+                pointer.map_or(old.leader_epoch, |pointer| pointer.epoch.max(old.leader_epoch));
+            let leader_epoch = LeaderEpoch(skip_epochs(last_epoch.0));
+            let partition_epoch = skip_epochs(old.partition_epoch);
+            let partition = Partition { leader_epoch, partition_epoch, ..partition };
+            records.push(Record::Partition { topic_id, index, partition });
+            records.extend(pointer.map(|pointer| Record::ManifestPointer {
+                topic_id,
+                index,
+                pointer,
+            }));
+        }
+        records
+    }
+}
+
+fn replication_factor_of(topic: &Topic) -> usize {
+    let counts = topic.partitions.iter().map(Partition::min_replica_count);
+    counts.max().unwrap_or(1).max(1)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::metadata::invariants_test::Cluster;
+    use crate::tier::ObjectId;
+
+    #[test]
+    fn new_cluster_restores_the_topics_of_an_earlier_one() {
+        let mut old = Cluster::with_brokers(3);
+        old.create("orders", 4, 3);
+        let topic_id = old.image.topic("orders").unwrap().id;
+        let incarnation = |number| ClusterIncarnation { number, id: wire::Uuid([9; 16]) };
+        let (epoch, manifest) = (LeaderEpoch(1 << 21), ObjectId(7));
+        // The state does not know of it yet.
+        let pointer = ManifestPointer {
+            start: 2,
+            end: 9,
+            cleaned_offset: 0,
+            generation: 3,
+            epoch,
+            manifest,
+            crc: 5,
+        };
+        let manifest_pointers = [((topic_id, 1), pointer)].into();
+        let source = RestoreSource { image: old.image.clone(), manifest_pointers };
+        let mut new = Cluster::with_brokers(2);
+        let controller = Controller { image: &new.image, settings: &new.settings };
+        assert_eq!(controller.brokers_missing(&old.image), 1);
+        let restored = new.run(|c| c.restore(&source, incarnation(2))).unwrap();
+        let offsets = vec![0..0, 2..9, 0..0, 0..0];
+        let expected = RestoredTopic { name: "orders".into(), offsets, replicas_missing: 1 };
+        assert_eq!(restored, [expected]);
+        let topic = new.image.topic("orders").unwrap();
+        assert_eq!((topic.id, topic.manifest_pointers.get(&1)), (topic_id, Some(&pointer)));
+        for partition in &topic.partitions {
+            assert_eq!((partition.replicas.len(), partition.isr.len()), (2, 2));
+            assert!(partition.leader.is_some() && partition.leader_epoch > LeaderEpoch(1000));
+        }
+        assert!(topic.partitions[1].leader_epoch > epoch, "none of its objects is of a later one");
+        let reused = topic.partitions.iter().map(|it| it.truncated_since(None));
+        assert_eq!(reused.collect::<Vec<_>>(), [0, 9, 0, 0].map(Some));
+        assert_eq!(new.image.incarnation(), Some(incarnation(2)));
+        assert!(new.image.next_producer_id() > old.image.next_producer_id());
+        let result = new.run(|c| c.restore(&source, incarnation(3)));
+        assert_eq!(result, Err(RestoreError::NotNew));
+    }
+
+    #[test]
+    fn restore_fails_on_an_invalid_topic_setting() {
+        let mut old = Cluster::with_brokers(1);
+        old.create("orders", 1, 1);
+        let (resource, key) = (Resource::Topic("orders".into()), "cleanup.policy".into());
+        old.image.apply(&Record::Config { resource, key, value: Some("of a newer build".into()) });
+        let source = RestoreSource { image: old.image, manifest_pointers: BTreeMap::new() };
+        let mut new = Cluster::with_brokers(1);
+        let incarnation = ClusterIncarnation { number: 2, id: wire::Uuid([9; 16]) };
+        let error = new.run(|c| c.restore(&source, incarnation)).unwrap_err().to_string();
+        assert!(error.starts_with("topic orders: "), "{error}");
+        assert_eq!(new.image.topic_count(), 0);
+    }
+}

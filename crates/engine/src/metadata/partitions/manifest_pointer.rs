@@ -1,0 +1,153 @@
+//! Decisions about what of a partition is in the bucket.
+//!
+//! A leader copies segments, writes a manifest that names them, and has the pointer to that committed. Only then the
+//! segments count, and only then somebody lets go of their files. So a leader that was replaced meanwhile, and one that
+//! knows an older pointer, must change nothing: what it has written are orphans.
+
+use crate::ids::{BrokerId, LeaderEpoch, TopicId};
+use crate::tier::ManifestPointer;
+
+use super::super::brokers::UnknownBroker;
+use super::super::controller::{Controller, Decision};
+use super::super::features::{LEVEL_TIERED_STORAGE, LevelTooLow};
+use super::super::record::Record;
+
+/// A leader says what of its partition is in the bucket.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct CommitTier {
+    /// The topic.
+    pub topic_id: TopicId,
+    /// The partition's index.
+    pub index: i32,
+    /// The new pointer. Its epoch is that under which the asker leads, its generation the one after that of the pointer
+    /// that it knows; the first one is 1.
+    pub pointer: ManifestPointer,
+}
+
+/// Why the pointer stays as it is.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum CommitTierError {
+    /// UNSUPPORTED_VERSION.
+    #[error(transparent)]
+    LevelTooLow(#[from] LevelTooLow),
+    /// STALE_BROKER_EPOCH: the asker has registered anew.
+    #[error(transparent)]
+    UnknownBroker(#[from] UnknownBroker),
+    /// UNKNOWN_TOPIC_ID.
+    #[error("unknown topic id")]
+    UnknownTopicId,
+    /// UNKNOWN_TOPIC_OR_PARTITION.
+    #[error("the partition does not exist")]
+    UnknownPartition,
+    /// NOT_CONTROLLER: the asker knows what this controller does not.
+    #[error("the request has a newer leader epoch or manifest generation than this controller")]
+    NotController,
+    /// FENCED_LEADER_EPOCH.
+    #[error("stale leader epoch: the current epoch is {current}")]
+    FencedLeaderEpoch {
+        /// The current one.
+        current: LeaderEpoch,
+    },
+    /// INVALID_UPDATE_VERSION.
+    #[error("stale manifest generation: the current generation is {current}")]
+    InvalidUpdateVersion {
+        /// The current one.
+        current: i32,
+    },
+    /// INVALID_REQUEST.
+    #[error("{0}")]
+    InvalidRequest(&'static str),
+}
+
+impl Controller<'_> {
+    /// Changes the pointer to what is in the bucket. What was committed before may be asked for again: the answer may
+    /// have been lost.
+    pub fn commit_tier(
+        &self,
+        leader: BrokerId,
+        broker_epoch: i64,
+        request: CommitTier,
+    ) -> Decision<Result<(), CommitTierError>> {
+        match self.check_pointer_update(leader, broker_epoch, &request) {
+            Ok(true) => {
+                let CommitTier { topic_id, index, pointer } = request;
+                Decision {
+                    records: vec![Record::ManifestPointer { topic_id, index, pointer }],
+                    reply: Ok(()),
+                }
+            }
+            Ok(false) => Decision::reply_only(Ok(())),
+            Err(error) => Decision::reply_only(Err(error)),
+        }
+    }
+
+    /// The objects of a deleted topic were removed from the bucket.
+    pub fn complete_remote_deletion(&self, topic_id: TopicId) -> Decision<()> {
+        let is_pending = self.image.pending_remote_deletions().any(|pending| pending == topic_id);
+        let record =
+            is_pending.then_some(Record::PendingRemoteDeletion { topic_id, is_pending: false });
+        Decision { records: record.into_iter().collect(), reply: () }
+    }
+
+    /// Whether nothing is known of a topic, nor that it has left something in the bucket.
+    pub fn is_unknown_topic(&self, topic_id: TopicId) -> Decision<bool> {
+        let is_pending_deletion =
+            self.image.pending_remote_deletions().any(|pending| pending == topic_id);
+        Decision::reply_only(self.image.topic_by_id(topic_id).is_none() && !is_pending_deletion)
+    }
+
+    fn check_pointer_update(
+        &self,
+        leader: BrokerId,
+        broker_epoch: i64,
+        request: &CommitTier,
+    ) -> Result<bool, CommitTierError> {
+        self.require_level(LEVEL_TIERED_STORAGE)?;
+        self.registered_broker(leader, broker_epoch)?;
+        let topic =
+            self.image.topic_by_id(request.topic_id).ok_or(CommitTierError::UnknownTopicId)?;
+        let partition = topic.partition(request.index).ok_or(CommitTierError::UnknownPartition)?;
+        let (pointer, current) = (&request.pointer, partition.leader_epoch);
+        if pointer.epoch > current {
+            return Err(CommitTierError::NotController);
+        }
+        if pointer.epoch < current {
+            return Err(CommitTierError::FencedLeaderEpoch { current });
+        }
+        if partition.leader != Some(leader) {
+            return Err(CommitTierError::InvalidRequest("only the leader can commit a manifest"));
+        }
+        let existing = topic.manifest_pointers.get(&request.index);
+        if existing == Some(pointer) {
+            return Ok(false);
+        }
+        let (current, start, end) = existing
+            .map_or((0, 0, 0), |existing| (existing.generation, existing.start, existing.end));
+        if pointer.generation > current.saturating_add(1) {
+            return Err(CommitTierError::NotController);
+        }
+        if pointer.generation <= current {
+            return Err(CommitTierError::InvalidUpdateVersion { current });
+        }
+        if existing.is_some_and(|existing| existing.manifest == pointer.manifest) {
+            return Err(CommitTierError::InvalidRequest("the manifest is already committed"));
+        }
+        if pointer.start < start || pointer.end < end || pointer.start > pointer.end {
+            return Err(CommitTierError::InvalidRequest(
+                "remote start and end offsets must not decrease, and start must not exceed end",
+            ));
+        }
+        if pointer.cleaned_offset < existing.map_or(0, |existing| existing.cleaned_offset)
+            || pointer.cleaned_offset > pointer.end
+        {
+            return Err(CommitTierError::InvalidRequest(
+                "the compacted offset must not decrease or exceed the remote end offset",
+            ));
+        }
+        Ok(true)
+    }
+}
+
+#[cfg(test)]
+#[path = "manifest_pointer_test.rs"]
+mod tests;

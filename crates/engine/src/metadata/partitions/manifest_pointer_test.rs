@@ -1,0 +1,160 @@
+//! Pointers to the bucket: what is compared before they change, and what becomes of them.
+
+use super::{CommitTier, CommitTierError as E};
+use crate::ids::{BrokerId, LeaderEpoch};
+use crate::metadata::invariants_test::{Cluster, registration};
+use crate::metadata::{FeatureUpdate, METADATA_VERSION, TopicRef, UpdateType};
+use crate::tier::{ManifestPointer, ObjectId};
+
+/// Two brokers; 1 leads.
+fn cluster() -> Cluster {
+    let mut cluster = Cluster::with_brokers(2);
+    cluster.set_partition("1/1,2/1,2");
+    cluster
+}
+
+fn commit_request(cluster: &Cluster, generation: i32, (start, end): (i64, i64)) -> CommitTier {
+    let topic = cluster.image.topic("t").unwrap();
+    let epoch = topic.partitions[0].leader_epoch;
+    let manifest = ObjectId(generation.unsigned_abs().into());
+    let pointer =
+        ManifestPointer { start, end, cleaned_offset: start, generation, epoch, manifest, crc: 7 };
+    CommitTier { topic_id: topic.id, index: 0, pointer }
+}
+
+fn run(cluster: &mut Cluster, request: CommitTier) -> Result<(), E> {
+    cluster.run(|c| c.commit_tier(BrokerId(1), 1, request))
+}
+
+fn current_pointer(cluster: &Cluster) -> Option<ManifestPointer> {
+    cluster.image.topic("t").unwrap().manifest_pointers.get(&0).copied()
+}
+
+#[test]
+fn leader_advances_the_manifest_pointer() {
+    let mut cluster = cluster();
+    assert_eq!(current_pointer(&cluster), None);
+    for (generation, offsets) in [(1, (0, 10)), (2, (0, 30)), (3, (20, 30)), (4, (30, 30))] {
+        let request = commit_request(&cluster, generation, offsets);
+        assert_eq!(run(&mut cluster, request), Ok(()));
+        assert_eq!(current_pointer(&cluster), Some(request.pointer));
+        let records = cluster.log.len();
+        assert_eq!(run(&mut cluster, request), Ok(()), "the answer may have been lost");
+        assert_eq!(cluster.log.len(), records);
+    }
+}
+
+#[test]
+fn stale_or_invalid_commit_changes_nothing() {
+    let mut cluster = cluster();
+    for (generation, offsets) in [(1, (0, 10)), (2, (5, 20))] {
+        let request = commit_request(&cluster, generation, offsets);
+        run(&mut cluster, request).unwrap();
+    }
+    let valid = commit_request(&cluster, 3, (5, 30));
+    let before = current_pointer(&cluster);
+    let mut check = |change: &dyn Fn(&mut CommitTier), expected| {
+        let mut request = valid;
+        change(&mut request);
+        assert_eq!(run(&mut cluster, request), Err(expected));
+        assert_eq!(current_pointer(&cluster), before);
+    };
+    check(&|it| it.topic_id = wire::Uuid([1; 16]), E::UnknownTopicId);
+    check(&|it| it.index = 1, E::UnknownPartition);
+    check(&|it| it.pointer.epoch.0 += 1, E::NotController);
+    check(&|it| it.pointer.epoch.0 -= 1, E::FencedLeaderEpoch { current: LeaderEpoch(5) });
+    check(&|it| it.pointer.generation = 4, E::NotController);
+    check(&|it| it.pointer.generation = 2, E::InvalidUpdateVersion { current: 2 });
+    let committed = before.unwrap().manifest;
+    check(
+        &|it| it.pointer.manifest = committed,
+        E::InvalidRequest("the manifest is already committed"),
+    );
+    let offset_error = || {
+        E::InvalidRequest(
+            "remote start and end offsets must not decrease, and start must not exceed end",
+        )
+    };
+    check(&|it| it.pointer.start = 4, offset_error());
+    check(&|it| it.pointer.end = 19, offset_error());
+    check(&|it| it.pointer.start = 31, offset_error());
+    let from_follower = cluster.run(|c| c.commit_tier(BrokerId(2), 2, valid));
+    assert_eq!(from_follower, Err(E::InvalidRequest("only the leader can commit a manifest")));
+    cluster.run(|c| c.register_broker(registration(1, 2))).unwrap();
+    assert!(matches!(run(&mut cluster, valid), Err(E::UnknownBroker(_))));
+    assert_eq!(current_pointer(&cluster), before);
+}
+
+/// Tombstones have gone from disks since: what they cover must not come back from an older manifest.
+#[test]
+fn cleaned_offset_never_decreases() {
+    let mut cluster = cluster();
+    let with_cleaned_offset = |cluster: &Cluster, generation, cleaned| {
+        let request = commit_request(cluster, generation, (0, 30));
+        CommitTier {
+            pointer: ManifestPointer { cleaned_offset: cleaned, ..request.pointer },
+            ..request
+        }
+    };
+    let request = with_cleaned_offset(&cluster, 1, 20);
+    run(&mut cluster, request).unwrap();
+    let error = Err(E::InvalidRequest(
+        "the compacted offset must not decrease or exceed the remote end offset",
+    ));
+    for cleaned in [10, 31] {
+        let request = with_cleaned_offset(&cluster, 2, cleaned);
+        assert_eq!(run(&mut cluster, request), error, "{cleaned}");
+    }
+    let request = with_cleaned_offset(&cluster, 2, 30);
+    assert_eq!(run(&mut cluster, request), Ok(()));
+}
+
+#[test]
+fn deleted_topic_has_a_pending_remote_deletion_until_it_completes() {
+    let mut cluster = cluster();
+    cluster.create("other", 1, 1);
+    let request = commit_request(&cluster, 1, (0, 10));
+    run(&mut cluster, request).unwrap();
+    let is_unknown = |cluster: &mut Cluster| cluster.run(|c| c.is_unknown_topic(request.topic_id));
+    assert!(!is_unknown(&mut cluster));
+    let names = ["t", "other"].map(|name| TopicRef::Name(name.to_owned()));
+    cluster.run(|c| c.delete_topics(names.to_vec()));
+    assert!(!is_unknown(&mut cluster));
+    assert!(
+        cluster.image.pending_remote_deletions().eq([request.topic_id]),
+        "the other one had nothing there"
+    );
+    for _ in 0..2 {
+        cluster.run(|c| c.complete_remote_deletion(request.topic_id));
+        assert_eq!(cluster.image.pending_remote_deletions().count(), 0);
+    }
+    assert!(is_unknown(&mut cluster));
+}
+
+#[test]
+fn level_cannot_be_lowered_while_a_topic_has_remote_data() {
+    let mut cluster = cluster();
+    let level = |cluster: &mut Cluster, level, update| {
+        let update = FeatureUpdate { name: METADATA_VERSION.to_owned(), level, update };
+        let result = cluster.run(|c| c.update_features(&[update], false));
+        result.map_err(|error| error.to_string())
+    };
+    let request = commit_request(&cluster, 1, (0, 10));
+    assert_eq!(level(&mut cluster, 2, UpdateType::SafeDowngrade), Ok(()));
+    let error = run(&mut cluster, request);
+    assert!(matches!(error, Err(E::LevelTooLow(_))), "{error:?}");
+    assert_eq!(level(&mut cluster, 3, UpdateType::Upgrade), Ok(()));
+    run(&mut cluster, request).unwrap();
+    for update in [UpdateType::SafeDowngrade, UpdateType::UnsafeDowngrade] {
+        let error = level(&mut cluster, 2, update).unwrap_err();
+        assert!(
+            error.contains("topic t has segments that exist only in remote storage; hint: "),
+            "{error}"
+        );
+    }
+    cluster.run(|c| c.delete_topics(vec![TopicRef::Name("t".to_owned())]));
+    let error = level(&mut cluster, 2, UpdateType::SafeDowngrade).unwrap_err();
+    assert!(error.contains("objects of the deleted topic"), "{error}");
+    assert_eq!(level(&mut cluster, 2, UpdateType::UnsafeDowngrade), Ok(()));
+    assert_eq!(cluster.image.pending_remote_deletions().count(), 0);
+}

@@ -1,0 +1,133 @@
+//! CreatePartitions.
+
+use crate::metadata::controller::{Controller, Decision};
+use crate::metadata::internal::is_internal;
+use crate::metadata::placement::assign_replicas;
+use crate::metadata::record::Record;
+
+use super::{PartitionBudget, TooManyPartitions, count_occurrences, placement_start};
+
+/// A topic to grow.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NewPartitions {
+    /// Its name.
+    pub topic: String,
+    /// How many partitions it shall have in all.
+    pub count: i32,
+    /// The replicas of each new partition, if the client says.
+    pub assignments: Option<Vec<Vec<i32>>>,
+}
+
+/// Why a topic does not grow.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum CreatePartitionsError {
+    /// INVALID_REQUEST.
+    #[error("duplicate topic in the request")]
+    Duplicate,
+    /// UNKNOWN_TOPIC_OR_PARTITION.
+    #[error("topic {name} does not exist")]
+    UnknownTopic {
+        /// The name.
+        name: String,
+    },
+    /// INVALID_PARTITIONS.
+    #[error("cannot add partitions to an internal topic: its keys are mapped by partition count")]
+    Internal,
+    /// INVALID_PARTITIONS.
+    #[error(
+        "the topic has {current} partitions and {found} were requested; the partition count can \
+         only be increased"
+    )]
+    NotIncreased {
+        /// How many it has.
+        current: usize,
+        /// How many were asked for.
+        found: i32,
+    },
+    /// INVALID_REPLICATION_FACTOR.
+    #[error("cannot reach replication factor {found}: {brokers} broker(s) can accept new replicas")]
+    ReplicationFactor {
+        /// How many replicas its partitions have.
+        found: usize,
+        /// How many brokers could hold them; none while nobody is there who could lead.
+        brokers: usize,
+    },
+    /// INVALID_REPLICA_ASSIGNMENT.
+    #[error("{0}")]
+    InvalidAssignment(String),
+    /// POLICY_VIOLATION.
+    #[error(transparent)]
+    TooManyPartitions(#[from] TooManyPartitions),
+}
+
+impl Controller<'_> {
+    /// Adds partitions. One result per topic, in the order of the request; a topic that it names twice
+    /// appears once.
+    pub fn create_partitions(
+        &self,
+        topics: Vec<NewPartitions>,
+        validate_only: bool,
+    ) -> Decision<Vec<(String, Result<(), CreatePartitionsError>)>> {
+        let mut occurrences = count_occurrences(topics.iter().map(|topic| topic.topic.clone()));
+        let mut budget = PartitionBudget::new(self);
+        let mut decision = Decision::reply_only(Vec::with_capacity(occurrences.len()));
+        for topic in topics {
+            let result = match occurrences.remove(&topic.topic) {
+                None => continue,
+                Some(1) => self
+                    .add_partitions(&topic, &mut budget)
+                    .map(|records| decision.records.extend(records)),
+                Some(_) => Err(CreatePartitionsError::Duplicate),
+            };
+            decision.reply.push((topic.topic, result));
+        }
+        decision.unless_validate_only(validate_only)
+    }
+
+    fn add_partitions(
+        &self,
+        request: &NewPartitions,
+        budget: &mut PartitionBudget,
+    ) -> Result<Vec<Record>, CreatePartitionsError> {
+        let topic = self
+            .image
+            .topic(&request.topic)
+            .ok_or_else(|| CreatePartitionsError::UnknownTopic { name: request.topic.clone() })?;
+        if is_internal(&topic.name) {
+            return Err(CreatePartitionsError::Internal);
+        }
+        let current = topic.partitions.len();
+        let added = usize::try_from(request.count)
+            .ok()
+            .and_then(|count| count.checked_sub(current))
+            .filter(|added| *added > 0)
+            .ok_or(CreatePartitionsError::NotIncreased { current, found: request.count })?;
+        let replicas = topic.replication_factor();
+        let candidates = self.candidates_for(replicas);
+        let new_replicas = match &request.assignments {
+            Some(assignments) if assignments.len() != added => {
+                let found = assignments.len();
+                return Err(CreatePartitionsError::InvalidAssignment(format!(
+                    "the request adds {added} partitions, but the assignment lists {found}"
+                )));
+            }
+            Some(assignments) => {
+                budget.reserve(added)?;
+                let assigned =
+                    assignments.iter().map(|brokers| self.validate_assignment(brokers, replicas));
+                let assigned: Result<Vec<_>, _> = assigned.collect();
+                assigned.map_err(CreatePartitionsError::InvalidAssignment)?
+            }
+            None if replicas > candidates.len() => {
+                let brokers = candidates.len();
+                return Err(CreatePartitionsError::ReplicationFactor { found: replicas, brokers });
+            }
+            None => {
+                budget.reserve(added)?;
+                let start = placement_start(topic.id).wrapping_add(current as u64);
+                assign_replicas(&candidates, added, replicas, start)
+            }
+        };
+        Ok(self.new_partitions(topic.id, current, new_replicas))
+    }
+}

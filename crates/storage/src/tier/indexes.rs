@@ -1,0 +1,138 @@
+//! What is noted of a segment in the bucket, behind its batches.
+//!
+//! ```text
+//! version i16 = 1 │ crc u32, CRC-32C of the rest │ is dense u8
+//! then four times a length u32 and so many bytes, in the formats of the files on disk:
+//! .index │ .timeindex │ .txnindex │ .snapshot
+//! ```
+//!
+//! The indexes are made of the batches as they are copied, not of the files on disk: those are a cache, and may be wrong.
+//! Their positions are those of the object. The aborted transactions are all that have records in the segment, wherever
+//! they ended; the producers are those behind its last record.
+
+use engine::log::{Producers, snapshot};
+use wire::record::batch::crc32c;
+
+use crate::segment::index::{AbortedEntry, Entry, OffsetEntry, TimeEntry};
+
+const VERSION: i16 = 1;
+const HEADER_LEN: usize = 6;
+
+/// The notes of one segment.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct RemoteSegmentIndexes {
+    /// Whether each offset has its record.
+    pub is_dense: bool,
+    pub offset_index: Vec<OffsetEntry>,
+    pub time_index: Vec<TimeEntry>,
+    pub txn_index: Vec<AbortedEntry>,
+    /// Empty if they are not known.
+    pub producers: Vec<u8>,
+}
+
+impl RemoteSegmentIndexes {
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        let mut out = vec![0; HEADER_LEN];
+        out.push(u8::from(self.is_dense));
+        put_section(&mut out, &encode_entries(&self.offset_index));
+        put_section(&mut out, &encode_entries(&self.time_index));
+        put_section(&mut out, &encode_entries(&self.txn_index));
+        put_section(&mut out, &self.producers);
+        let crc = crc32c(&out[HEADER_LEN..]);
+        out[..2].copy_from_slice(&VERSION.to_be_bytes());
+        out[2..HEADER_LEN].copy_from_slice(&crc.to_be_bytes());
+        out
+    }
+
+    /// Reads notes; `Err` says what is wrong with them.
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, String> {
+        let truncated = || "the remote segment index is truncated".to_owned();
+        let (version, rest) = bytes.split_first_chunk().ok_or_else(truncated)?;
+        let version = i16::from_be_bytes(*version);
+        if version != VERSION {
+            return Err(format!(
+                "unsupported remote segment index version {version}, expected {VERSION}"
+            ));
+        }
+        let (crc, rest) = rest.split_first_chunk().ok_or_else(truncated)?;
+        if crc32c(rest) != u32::from_be_bytes(*crc) {
+            return Err("the remote segment index does not match its checksum".to_owned());
+        }
+        let (is_dense, mut remaining) = rest.split_first().ok_or_else(truncated)?;
+        let mut next_section = || {
+            let (len, rest) = remaining.split_first_chunk()?;
+            let (section, rest) = rest.split_at_checked(u32::from_be_bytes(*len) as usize)?;
+            remaining = rest;
+            Some(section)
+        };
+        let sections = [next_section(), next_section(), next_section(), next_section()];
+        let [Some(offsets), Some(times), Some(aborted), Some(producers)] = sections else {
+            return Err(truncated());
+        };
+        Ok(Self {
+            is_dense: *is_dense != 0,
+            offset_index: decode_entries(offsets),
+            time_index: decode_entries(times),
+            txn_index: decode_entries(aborted),
+            producers: producers.to_vec(),
+        })
+    }
+
+    /// Who had written when the segment ended, as far as that is known. Only what is stable is copied: a transaction that was
+    /// open there has ended since, and its end may have been lost.
+    pub(crate) fn producers(&self, now_ms: i64) -> Producers {
+        let mut producers = snapshot::decode(&self.producers, now_ms).unwrap_or_default();
+        producers.end_transactions();
+        producers
+    }
+}
+
+fn put_section(out: &mut Vec<u8>, section: &[u8]) {
+    let len = u32::try_from(section.len()).expect("what is noted of a segment is smaller than it");
+    out.extend(len.to_be_bytes());
+    out.extend(section);
+}
+
+fn encode_entries<T: Entry>(entries: &[T]) -> Vec<u8> {
+    let mut bytes = Vec::with_capacity(entries.len() * T::LEN);
+    entries.iter().for_each(|entry| entry.encode(&mut bytes));
+    bytes
+}
+
+fn decode_entries<T: Entry>(bytes: &[u8]) -> Vec<T> {
+    bytes.chunks_exact(T::LEN).map(T::decode).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn indexes_round_trip_and_reject_any_corruption() {
+        let aborted =
+            AbortedEntry { producer_id: 7, first_offset: 1, last_offset: 5, last_stable_offset: 6 };
+        let indexes = RemoteSegmentIndexes {
+            is_dense: true,
+            offset_index: vec![OffsetEntry { offset: 3, position: 100 }],
+            time_index: vec![TimeEntry { timestamp: 9, offset: 3 }],
+            txn_index: vec![aborted],
+            producers: snapshot::encode(&Producers::default()),
+        };
+        let bytes = indexes.encode();
+        assert_eq!(RemoteSegmentIndexes::decode(&bytes).as_ref(), Ok(&indexes));
+        for position in 0..bytes.len() {
+            let mut corrupt = bytes.clone();
+            corrupt[position] ^= 1;
+            assert!(RemoteSegmentIndexes::decode(&corrupt).is_err(), "byte {position}");
+            assert!(RemoteSegmentIndexes::decode(&bytes[..position]).is_err(), "cut at {position}");
+        }
+        // A length that is not there allocates nothing.
+        let mut forged = vec![0, 1, 0, 0, 0, 0, 1, 0xff, 0xff, 0xff, 0xff];
+        let crc = crc32c(&forged[HEADER_LEN..]);
+        forged[2..HEADER_LEN].copy_from_slice(&crc.to_be_bytes());
+        assert_eq!(
+            RemoteSegmentIndexes::decode(&forged),
+            Err("the remote segment index is truncated".to_owned())
+        );
+    }
+}

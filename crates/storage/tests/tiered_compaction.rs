@@ -1,0 +1,289 @@
+//! A compacted log whose old segments are in the bucket, and compacted there as well.
+
+#![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::harness::bucket::{MemoryBucket, read};
+use crate::harness::keys::{append, collect_keys, compact, latest_offsets, start_compaction};
+use crate::harness::{LogFixture, NOW_MS, now, small_config};
+use engine::log::{LogConfig, TieringConfig};
+use engine::tier::ManifestPointer;
+use engine::{Now, Offset};
+use storage::{ReadError, ReadRequest, ReadSource};
+use wire::record::Codec;
+
+/// For so long readers are told that a key is gone.
+const DELETE_RETENTION_MS: i64 = 5000;
+
+fn config() -> LogConfig {
+    LogConfig {
+        compact: true,
+        delete: false,
+        dirty_ratio_min: 0.0,
+        tombstone_retention_ms: DELETE_RETENTION_MS,
+        tiering: Some(TieringConfig { local_retention_ms: 100_000, ..TieringConfig::default() }),
+        ..small_config()
+    }
+}
+
+fn after(ms: i64) -> Now {
+    Now { wall_ms: NOW_MS + ms, tick: Duration::from_millis(ms.unsigned_abs()) }
+}
+
+/// What a reader finds from the start on, wherever it is.
+fn read_all_keys(fixture: &mut LogFixture, bucket: &MemoryBucket) -> Vec<(Offset, char)> {
+    fixture.log.trim_tail(0);
+    let (mut keys_read, mut offset) = (Vec::new(), fixture.log.state().start());
+    while offset < fixture.log.state().end() {
+        let end = collect_keys(&read(fixture, bucket, offset), &mut keys_read);
+        assert!(end > Some(offset), "a reader comes to the end");
+        offset = end.unwrap();
+    }
+    keys_read
+}
+
+fn fill(fixture: &mut LogFixture, keys: &str, rounds: usize) {
+    (0..rounds).for_each(|_| append(fixture, keys, Codec::None));
+    fixture.flush();
+    fixture.flush();
+}
+
+#[test]
+fn latest_record_of_each_key_is_kept_across_tiers() {
+    let (mut fixture, mut bucket) = (LogFixture::new(config()), MemoryBucket::default());
+    for (epoch, keys) in (0..).zip(["ABCX", "ABDY", "BCDZ"]) {
+        fixture.epoch = epoch;
+        fill(&mut fixture, keys, 100);
+        bucket.upload_all(&mut fixture, 1000);
+        let (before, bytes_before) =
+            (latest_offsets(&read_all_keys(&mut fixture, &bucket)), bucket.manifest.log_bytes());
+        assert!(bucket.compact(&mut fixture, now()));
+        assert!(bucket.manifest.log_bytes() < bytes_before / 2, "of {bytes_before} bytes");
+        // All that was copied leaves the disk.
+        let removal = fixture.log.apply_retention(after(200_000)).expect("it is too old");
+        removal.run().unwrap();
+        assert_eq!(latest_offsets(&read_all_keys(&mut fixture, &bucket)), before);
+        assert!(!bucket.compact(&mut fixture, now()), "there is nothing to gain");
+    }
+    let files = std::fs::read_dir(fixture.partition_dir()).unwrap();
+    let files: Vec<String> =
+        files.map(|it| it.unwrap().file_name().into_string().unwrap()).collect();
+    assert!(!files.iter().any(|name| name.ends_with(".tmp")), "{files:?}");
+    let (mut fixture, _) = fixture.kill().unwrap();
+    assert_eq!(latest_offsets(&read_all_keys(&mut fixture, &bucket)).len(), 7);
+}
+
+/// Whether somebody who reads what is on disk finds out that a key is gone.
+fn has_local_tombstone(fixture: &mut LogFixture) -> bool {
+    fixture.log.trim_tail(0);
+    let (mut keys_read, mut offset) = (Vec::new(), fixture.log.local_start());
+    while offset < fixture.log.state().end() {
+        offset = collect_keys(&fixture.read(offset, 300).unwrap(), &mut keys_read).unwrap();
+    }
+    keys_read.iter().any(|(_, key)| *key == 'a')
+}
+
+#[test]
+fn local_tombstone_stays_until_its_value_is_removed_from_remote_storage() {
+    let (mut fixture, mut bucket) = (LogFixture::new(config()), MemoryBucket::default());
+    fill(&mut fixture, "AB", 60);
+    bucket.upload_all(&mut fixture, 1000);
+    fill(&mut fixture, "a", 1);
+    fill(&mut fixture, "B", 60);
+    // The first pass gives it a time to go.
+    compact(&mut fixture, now(), usize::MAX);
+    fill(&mut fixture, "B", 60);
+    compact(&mut fixture, after(2 * DELETE_RETENTION_MS), usize::MAX);
+    assert!(has_local_tombstone(&mut fixture), "the bucket still has an A");
+    bucket.upload_all(&mut fixture, 1000);
+    assert!(bucket.compact(&mut fixture, after(2 * DELETE_RETENTION_MS)));
+    fill(&mut fixture, "B", 60);
+    compact(&mut fixture, after(2 * DELETE_RETENTION_MS), usize::MAX);
+    assert!(has_local_tombstone(&mut fixture), "somebody may have read that A a moment ago");
+    fill(&mut fixture, "B", 60);
+    compact(&mut fixture, after(3 * DELETE_RETENTION_MS), usize::MAX);
+    assert!(!has_local_tombstone(&mut fixture));
+    bucket.upload_all(&mut fixture, 1000);
+    fixture.log.apply_retention(after(200_000)).expect("it is too old").run().unwrap();
+    let keys_read = read_all_keys(&mut fixture, &bucket);
+    assert!(!keys_read.iter().any(|(_, key)| *key == 'A'), "{keys_read:?}");
+}
+
+/// Whoever has read it there just before is on the way to its tombstone.
+#[test]
+fn remote_tombstone_outlives_its_value_by_the_delete_retention() {
+    let (mut fixture, mut bucket) = (LogFixture::new(config()), MemoryBucket::default());
+    fill(&mut fixture, "AB", 60);
+    bucket.upload_all(&mut fixture, 1000);
+    fill(&mut fixture, "a", 1);
+    fill(&mut fixture, "B", 60);
+    // It was compacted on disk long before it is in the bucket.
+    compact(&mut fixture, now(), usize::MAX);
+    bucket.upload_all(&mut fixture, 1000);
+    fixture.log.apply_retention(after(200_000)).expect("it is too old").run().unwrap();
+    for (ms, has_tombstone) in [(2 * DELETE_RETENTION_MS, true), (4 * DELETE_RETENTION_MS, false)] {
+        assert!(bucket.compact(&mut fixture, after(ms)));
+        let keys_read = read_all_keys(&mut fixture, &bucket);
+        let has_key = |key| keys_read.iter().any(|(_, it)| *it == key);
+        assert_eq!((has_key('A'), has_key('a')), (false, has_tombstone), "after {ms} ms");
+        fill(&mut fixture, "B", 60);
+        bucket.upload_all(&mut fixture, 1000);
+    }
+}
+
+#[test]
+fn tombstone_expires_once_log_start_passes_all_remote_data() {
+    let (mut fixture, mut bucket) = (LogFixture::new(config()), MemoryBucket::default());
+    fill(&mut fixture, "AB", 60);
+    bucket.upload_all(&mut fixture, 1000);
+    fixture.log.apply_retention(after(200_000)).expect("it is too old").run().unwrap();
+    fill(&mut fixture, "a", 1);
+    fill(&mut fixture, "B", 60);
+    fixture.log.set_config(Arc::new(LogConfig { tiering: None, ..config() }));
+    compact(&mut fixture, now(), usize::MAX);
+    fill(&mut fixture, "B", 60);
+    compact(&mut fixture, after(2 * DELETE_RETENTION_MS), usize::MAX);
+    assert!(has_local_tombstone(&mut fixture), "the log still starts in the bucket");
+    assert!(fixture.log.advance_start(fixture.log.local_start()).is_none());
+    fill(&mut fixture, "B", 60);
+    compact(&mut fixture, after(2 * DELETE_RETENTION_MS), usize::MAX);
+    assert!(!has_local_tombstone(&mut fixture));
+}
+
+#[test]
+fn upload_during_compaction_reads_the_original_segment_or_fails() {
+    let (mut fixture, mut bucket) = (LogFixture::new(config()), MemoryBucket::default());
+    fill(&mut fixture, "ABC", 100);
+    let before = latest_offsets(&read_all_keys(&mut fixture, &bucket));
+    let first =
+        fixture.disk.read(&fixture.partition_dir().join("00000000000000000000.log")).unwrap();
+    let mut pass = start_compaction(&mut fixture, now()).unwrap();
+    let late_copy = fixture.log.copy_job(now()).expect("a copy does not wait for the pass");
+    let mut early_copy = fixture.log.copy_job(now()).unwrap();
+    let mut object = early_copy.next_part(100).unwrap().unwrap().to_vec();
+    while let Some(replacement) = pass.step().unwrap() {
+        fixture.log.apply_compaction(replacement);
+    }
+    fixture.log.finish_compaction(&pass);
+    while let Some(part) = early_copy.next_part(100).unwrap() {
+        object.extend(part);
+    }
+    assert!(object.starts_with(&first), "it had begun before");
+    let result = bucket.upload(&fixture, late_copy, 1000);
+    assert!(matches!(result, Err(ReadError::SegmentChanged(_))), "{result:?}");
+    bucket.upload_all(&mut fixture, 1000);
+    fixture.log.apply_retention(after(200_000)).expect("it is too old").run().unwrap();
+    assert_eq!(latest_offsets(&read_all_keys(&mut fixture, &bucket)), before);
+}
+
+/// Readers pass over what a compacted log lacks for good. They must not do so with what is only not here.
+#[test]
+fn range_lost_in_quorum_recovery_is_reported_as_missing() {
+    let (mut fixture, mut bucket) = (LogFixture::new(config()), MemoryBucket::default());
+    fill(&mut fixture, "ABC", 100);
+    let first = fixture.log.copy_job(now()).unwrap();
+    bucket.upload(&fixture, first, 1000).unwrap();
+    let stale_tier = bucket.tier();
+    fixture.log.set_remote_state(Some(&stale_tier));
+    bucket.upload_all(&mut fixture, 1000);
+    fixture.log.apply_retention(after(200_000)).expect("it is too old").run().unwrap();
+    fixture.log.trim_tail(0);
+    assert_eq!(fixture.log.missing_range(), None);
+    let (local_start, limit) = (fixture.log.local_start(), fixture.log.state().end());
+    for (remote_state, from) in [(Some(&stale_tier), stale_tier.end), (None, 0)] {
+        fixture.log.set_remote_state(remote_state);
+        assert_eq!(fixture.log.missing_range(), Some(from..local_start));
+        let request = ReadRequest { from, limit, max_bytes: 300, at_least_one: true };
+        assert!(matches!(fixture.log.read(request), Ok(ReadSource::Remote)));
+    }
+}
+
+#[test]
+fn replicated_compaction_gaps_are_not_reported_as_missing() {
+    let mut leader = LogFixture::new(config());
+    for key in "ABCDEFGHIJKLMNOPQRSTUVWXY0123456789".chars() {
+        append(&mut leader, "Z", Codec::None);
+        append(&mut leader, &key.to_string(), Codec::None);
+    }
+    fill(&mut leader, "Z", 30);
+    compact(&mut leader, now(), usize::MAX);
+    leader.log.trim_tail(0);
+    let mut fixture = LogFixture::new(LogConfig { segment_bytes: 400, ..config() });
+    fixture.replicate_from(&mut leader);
+    fixture.flush();
+    assert_eq!(fixture.log.missing_range(), None);
+    let mut bucket = MemoryBucket::default();
+    let expected = read_all_keys(&mut fixture, &bucket);
+    while let Some(job) = fixture.log.copy_job(now()) {
+        bucket.upload(&fixture, job, 1000).unwrap();
+        fixture.log.set_remote_state(Some(&bucket.tier()));
+        fixture.log.apply_retention(after(200_000)).expect("it is too old").run().unwrap();
+        assert_eq!(fixture.log.missing_range(), None);
+    }
+    assert!(bucket.objects.len() > 5);
+    assert_eq!(read_all_keys(&mut fixture, &bucket), expected);
+}
+
+#[test]
+fn missing_local_segment_is_read_from_remote_storage() {
+    let (mut fixture, mut bucket) = (LogFixture::new(config()), MemoryBucket::default());
+    fill(&mut fixture, "ABC", 100);
+    let expected = read_all_keys(&mut fixture, &bucket);
+    bucket.upload_all(&mut fixture, 1000);
+    // A removal was interrupted, and the power loss brought the oldest one back.
+    let second = fixture.partition_dir().join(format!("{:020}.log", bucket.objects[1].0.base));
+    fixture.disk.remove_file(&second).unwrap();
+    let (mut fixture, _) = fixture.kill().unwrap();
+    assert_eq!(read_all_keys(&mut fixture, &bucket), expected);
+}
+
+/// Nobody would hear that nothing was copied for days.
+#[test]
+fn compaction_preserves_the_age_of_local_only_records() {
+    let mut fixture = LogFixture::new(config());
+    fill(&mut fixture, "AB", 60);
+    // What it has made small becomes one with the next.
+    compact(&mut fixture, after(1000), usize::MAX);
+    fill(&mut fixture, "AB", 60);
+    let segments = fixture.log.segment_count();
+    compact(&mut fixture, after(2000), usize::MAX);
+    assert!(fixture.log.segment_count() < segments);
+    assert_eq!(fixture.log.oldest_local_only_ms(), Some(NOW_MS));
+}
+
+/// A pass may make one segment of what is in the bucket and what has just come.
+#[test]
+fn new_record_in_a_partially_uploaded_segment_has_its_own_age() {
+    let (mut fixture, mut bucket) = (LogFixture::new(config()), MemoryBucket::default());
+    fill(&mut fixture, "AB", 60);
+    bucket.upload_all(&mut fixture, 1000);
+    assert_eq!(fixture.log.oldest_local_only_ms(), Some(NOW_MS));
+    let later = NOW_MS + 5000;
+    fixture.append(&LogFixture::batch(&["x"], later));
+    fixture.log.set_remote_state(Some(&ManifestPointer {
+        end: fixture.log.state().end() - 1,
+        ..bucket.tier()
+    }));
+    assert_eq!(fixture.log.oldest_local_only_ms(), Some(later));
+}
+
+/// Another replica may have dropped the tombstone before tiering was enabled.
+#[test]
+fn a_value_with_an_old_tombstone_is_never_uploaded() {
+    let mut fixture = LogFixture::new(LogConfig { dirty_ratio_min: 2.0, ..config() });
+    append(&mut fixture, "A", Codec::None);
+    fill(&mut fixture, "CD", 30);
+    append(&mut fixture, "a", Codec::None);
+    fixture.flush();
+    let later = after(config().tombstone_retention_ms + 60_000);
+    assert!(fixture.log.copy_job(later).is_some());
+    fixture.log.compact_before_copy(true, later);
+    assert!(fixture.log.copy_job(later).is_none());
+    compact(&mut fixture, later, usize::MAX);
+    assert!(fixture.log.copy_job(later).is_some());
+    let mut keys_read = Vec::new();
+    collect_keys(&fixture.read(0, 1 << 20).unwrap(), &mut keys_read);
+    assert!(!keys_read.contains(&(0, 'A')), "{keys_read:?}");
+}

@@ -1,0 +1,38 @@
+//! The kernel's randomness: one stream is as independent as many.
+
+use crate::rng::Rng;
+
+use super::platform;
+
+/// The kernel's random numbers, whatever the concern.
+#[derive(Debug, Default)]
+pub struct RealRng(());
+
+impl RealRng {
+    /// The kernel's dice.
+    pub fn new() -> Self {
+        Self::default()
+    }
+}
+
+impl Rng for RealRng {
+    fn fill(&self, _stream: &'static str, bytes: &mut [u8]) {
+        // Ids and tokens drawn from anything weaker could collide or be guessed: stop instead.
+        platform::fill_random(bytes).expect("the kernel always has randomness once it has booted");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn two_draws_differ() {
+        let rng = RealRng::new();
+        let (mut first, mut second) = ([0; 300], [0; 300]);
+        rng.fill("test", &mut first);
+        rng.fill("test", &mut second);
+        assert_ne!(first, second);
+        assert_ne!(first[268..], [0; 32]);
+    }
+}

@@ -1,0 +1,29 @@
+//! Chance from the seed: one stream per concern, apart for each run of each process.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+
+use crate::rng::Rng;
+
+use super::host::{Process, locked};
+use super::random::SeededRng;
+
+pub(super) struct SimulatedRng {
+    process: Arc<Process>,
+    streams: Mutex<BTreeMap<&'static str, SeededRng>>,
+}
+
+impl SimulatedRng {
+    pub(super) fn new(process: Arc<Process>) -> Self {
+        Self { process, streams: Mutex::default() }
+    }
+}
+
+impl Rng for SimulatedRng {
+    fn fill(&self, stream: &'static str, bytes: &mut [u8]) {
+        locked(&self.streams)
+            .entry(stream)
+            .or_insert_with(|| self.process.random(stream))
+            .fill(bytes);
+    }
+}

@@ -1,0 +1,80 @@
+//! Kills the brokers of a server one after another, as long as nobody asks for peace.
+
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::thread::{self, JoinHandle};
+use std::time::Duration;
+
+use anyhow::{Result, anyhow};
+
+use crate::process::wait_until;
+use crate::server::KlammCli;
+
+/// How long a broker is away.
+const DOWNTIME: Duration = Duration::from_secs(1);
+/// How long the brokers may take until all are in sync again.
+const SYNC_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// A thread that kills brokers and starts them again.
+pub struct BrokerKiller {
+    stop_flag: Arc<AtomicBool>,
+    kills: Arc<AtomicUsize>,
+    /// Held while a broker is away.
+    downtime_lock: Arc<Mutex<()>>,
+    thread: JoinHandle<Result<()>>,
+}
+
+impl BrokerKiller {
+    /// Begins with broker 1, and lets all be there for `calm` before the next one goes.
+    pub fn start(cli: KlammCli, brokers: u16, interval: Duration) -> Self {
+        let (stop_flag, kills) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicUsize::new(0)));
+        let downtime_lock = Arc::new(Mutex::new(()));
+        let (thread_stop_flag, thread_kills, thread_lock) =
+            (Arc::clone(&stop_flag), Arc::clone(&kills), Arc::clone(&downtime_lock));
+        let thread = thread::spawn(move || {
+            for broker in (1..=brokers).cycle() {
+                thread::sleep(interval);
+                let _guard = thread_lock.lock().unwrap_or_else(PoisonError::into_inner);
+                if thread_stop_flag.load(Ordering::Relaxed) {
+                    break;
+                }
+                cli.control_broker("kill", broker)?;
+                thread_kills.fetch_add(1, Ordering::Relaxed);
+                thread::sleep(DOWNTIME);
+                cli.control_broker("start", broker)?;
+                wait_until("all brokers are in sync", SYNC_TIMEOUT, || {
+                    Ok(cli.is_healthy().then_some(()))
+                })?;
+            }
+            Ok(())
+        });
+        Self { stop_flag, kills, downtime_lock, thread }
+    }
+
+    /// Does something while all brokers are there.
+    pub fn while_paused<R>(&self, f: impl FnOnce() -> R) -> R {
+        let _guard = self.downtime_lock.lock().unwrap_or_else(PoisonError::into_inner);
+        f()
+    }
+
+    /// Waits until one broker more was killed.
+    ///
+    /// # Errors
+    /// When that takes too long.
+    pub fn wait_for_next_kill(&self) -> Result<()> {
+        let before = self.kills.load(Ordering::Relaxed);
+        wait_until("a broker is killed", SYNC_TIMEOUT, || {
+            Ok((self.kills.load(Ordering::Relaxed) > before).then_some(()))
+        })
+    }
+
+    /// Ends it; gives how many brokers it killed.
+    ///
+    /// # Errors
+    /// When a broker did not come back.
+    pub fn stop(self) -> Result<usize> {
+        self.stop_flag.store(true, Ordering::Relaxed);
+        self.thread.join().map_err(|_| anyhow!("the reaper panicked"))??;
+        Ok(self.kills.load(Ordering::Relaxed))
+    }
+}

@@ -1,0 +1,399 @@
+//! More brokers, fewer, none; more replicas and fewer; while clients never pause.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+use serde_json::Value;
+
+use super::super::context::wait_until;
+use super::super::workload::{self, TOPIC, Workload};
+use super::super::{Scenario, TestContext};
+use super::{brokers, cluster, klamm, topic, wait_until_healthy};
+
+pub(super) const ALL: &[Scenario] = &[
+    Scenario {
+        number: 7,
+        name: "a topic gets two replicas and three again, and no client notices",
+        time_limit: Duration::from_secs(240),
+        is_smoke: false,
+        needs_testbed: true,
+        run: change_replication_factor,
+    },
+    Scenario {
+        number: 22,
+        name: "three brokers become five, and the new ones get their share, no faster than a throttle lets them",
+        time_limit: Duration::from_secs(300),
+        is_smoke: false,
+        needs_testbed: true,
+        run: scale_up,
+    },
+    Scenario {
+        number: 23,
+        name: "five brokers become three while topics are made: nothing is lost, their volumes go",
+        time_limit: Duration::from_secs(400),
+        is_smoke: false,
+        needs_testbed: true,
+        run: scale_down,
+    },
+    Scenario {
+        number: 24,
+        name: "five brokers that were to be three are five after all, and none of them went",
+        time_limit: Duration::from_secs(300),
+        is_smoke: false,
+        needs_testbed: true,
+        run: cancel_scale_down,
+    },
+    Scenario {
+        number: 25,
+        name: "fewer brokers than a topic has replicas are refused, and nothing is moved",
+        time_limit: Duration::from_secs(180),
+        is_smoke: false,
+        needs_testbed: false,
+        run: reject_scale_down,
+    },
+    Scenario {
+        number: 26,
+        name: "volumes grow, never shrink, and may be larger than declared",
+        time_limit: Duration::from_secs(180),
+        is_smoke: false,
+        needs_testbed: true,
+        run: resize_volumes,
+    },
+    Scenario {
+        number: 55,
+        name: "a broker leaves, its volume is kept, and it comes back on it",
+        time_limit: Duration::from_secs(180),
+        is_smoke: false,
+        needs_testbed: true,
+        run: reuse_retained_volume,
+    },
+    Scenario {
+        number: 45,
+        name: "a cluster hibernates, and is there again with all that it had",
+        time_limit: Duration::from_secs(300),
+        is_smoke: false,
+        needs_testbed: false,
+        run: hibernate,
+    },
+    Scenario {
+        number: 63,
+        name: "the pool whose brokers vote is taken away: the other one has the votes, and nothing is lost",
+        time_limit: Duration::from_secs(400),
+        is_smoke: false,
+        needs_testbed: true,
+        run: remove_voter_pool,
+    },
+];
+
+const KIND: &str = "cluster.klamm.io";
+const READY_TIMEOUT: Duration = Duration::from_secs(60);
+const SHORT_TIMEOUT: Duration = Duration::from_secs(20);
+/// How long it may take until replicas are where they are to be.
+const REASSIGN_TIMEOUT: Duration = Duration::from_secs(180);
+/// How long a client may wait for an acknowledgement.
+const PAUSE_MAX: Duration = Duration::from_secs(2);
+
+/// A topic that takes a while to be moved: so many bytes are in each partition, and a broker copies so many per second.
+const BALLAST: &str = "ballast";
+const BALLAST_BYTES: usize = 2 << 20;
+const THROTTLE: usize = 512 << 10;
+/// How many of its replicas each of two new brokers is to get at least.
+const NEW_REPLICAS_MIN: usize = 5;
+
+/// As [`witness::prepare`], and with [`BALLAST`].
+fn prepare_with_ballast(ctx: &TestContext<'_>, brokers: u8) -> Result<()> {
+    const PARTITIONS: usize = 12;
+    let rate = format!("config: {{follower.replication.throttled.rate: \"{THROTTLE}\", ");
+    workload::prepare_with(ctx, &cluster("demo", brokers).replace("config: {", &rate))?;
+    let throttled = "config: {follower.replication.throttled.replicas: \"*\"}";
+    ctx.apply(&topic(BALLAST, &format!("partitions: {PARTITIONS}, replicas: 3, {throttled}")))?;
+    ctx.wait_for_ready("topic.klamm.io", BALLAST, "True", SHORT_TIMEOUT)?;
+    let file = tempfile::NamedTempFile::new()?;
+    std::fs::write(file.path(), ("x".repeat(1023) + "\n").repeat(BALLAST_BYTES / 1024))?;
+    let path = file.path().display().to_string();
+    for index in (0..PARTITIONS).map(|it| it.to_string()) {
+        klamm(ctx, &["produce", BALLAST, "-p", &index, "-z", "none", "--file", &path])?;
+    }
+    Ok(())
+}
+
+/// Who is in sync, of each partition of a topic.
+fn isrs(ctx: &TestContext<'_>, topic: &str) -> Result<Vec<Vec<Value>>> {
+    let output = klamm(ctx, &["topic", "describe", topic, "-o", "json"])?;
+    let object: Value = serde_json::from_str(&output)?;
+    let partitions = object["partitions"].as_array().into_iter().flatten();
+    Ok(partitions.map(|it| it["isr"].as_array().cloned().unwrap_or_default()).collect())
+}
+
+fn set_broker_count(ctx: &TestContext<'_>, replicas: u8) -> Result<()> {
+    let patch = format!("{{\"spec\":{{\"replicas\":{replicas}}}}}");
+    ctx.kubectl(&["patch", KIND, "demo", "--type=merge", "-p", &patch]).map(drop)
+}
+
+/// Each broker's id with its replicas.
+pub(super) fn replica_counts(ctx: &TestContext<'_>) -> Result<Vec<(i64, i64)>> {
+    let id_and_count = |it: &Value| Some((it["id"].as_i64()?, it["replicas"].as_i64()?));
+    Ok(brokers(ctx)?.iter().filter_map(id_and_count).collect())
+}
+
+/// Waits until the Cluster is at rest with so many pods.
+pub(super) fn wait_until_stable(ctx: &TestContext<'_>, pods: usize) -> Result<Duration> {
+    let started_at = Instant::now();
+    wait_until(&format!("{pods} brokers are at rest"), REASSIGN_TIMEOUT, || {
+        let ready = ctx.condition(KIND, "demo", "Ready")?;
+        let reconciling = ctx.condition(KIND, "demo", "Reconciling")?;
+        let is_done = ctx.pod_uids("demo")?.len() == pods && reconciling.is_empty();
+        Ok((is_done && ready == "True Available").then_some(()))
+    })
+    .with_context(|| {
+        format!("{:?}", ctx.get(KIND, "demo").map(|it| it["status"]["conditions"].clone()))
+    })?;
+    Ok(started_at.elapsed())
+}
+
+fn change_replication_factor(ctx: &mut TestContext<'_>) -> Result<()> {
+    workload::prepare(ctx, 3)?;
+    let workload = Workload::start(ctx)?;
+    for count in [2, 3] {
+        let patch = format!("{{\"spec\":{{\"replicas\":{count}}}}}");
+        ctx.kubectl(&["patch", "topic.klamm.io", TOPIC, "--type=merge", "-p", &patch])?;
+        wait_until(&format!("it has {count} replicas"), REASSIGN_TIMEOUT, || {
+            let all = isrs(ctx, TOPIC)?;
+            Ok((!all.is_empty() && all.iter().all(|it| it.len() == count)).then_some(()))
+        })?;
+    }
+    ctx.wait_for_ready("topic.klamm.io", TOPIC, "True", SHORT_TIMEOUT)?;
+    workload.finish_within(ctx, PAUSE_MAX)
+}
+
+fn scale_up(ctx: &mut TestContext<'_>) -> Result<()> {
+    prepare_with_ballast(ctx, 3)?;
+    let before = ctx.pod_uids("demo")?;
+    let workload = Workload::start(ctx)?;
+    set_broker_count(ctx, 5)?;
+    let started_at = Instant::now();
+    let mut fastest: f64 = 0.0;
+    wait_until("the new brokers have their share", REASSIGN_TIMEOUT, || {
+        let all = isrs(ctx, BALLAST).unwrap_or_default();
+        let counts = [3, 4].map(|id| all.iter().filter(|it| it.contains(&id.into())).count());
+        // A throttle holds on average: what comes first is a whole answer.
+        for count in counts.into_iter().filter(|count| *count >= NEW_REPLICAS_MIN) {
+            fastest =
+                fastest.max((count * BALLAST_BYTES) as f64 / started_at.elapsed().as_secs_f64());
+        }
+        Ok(counts.iter().all(|count| *count >= NEW_REPLICAS_MIN).then_some(()))
+    })?;
+    ctx.record("shared_s", started_at.elapsed().as_secs_f64());
+    ctx.record("copied_bytes_per_s", fastest);
+    ensure!(fastest <= THROTTLE as f64 * 1.25, "a broker copied {fastest} bytes per second");
+    wait_until_stable(ctx, 5)?;
+    let after = ctx.pod_uids("demo")?;
+    ensure!(
+        before.iter().all(|pod| after.contains(pod)),
+        "somebody was restarted: {before:?}, {after:?}"
+    );
+    workload.finish_within(ctx, PAUSE_MAX)
+}
+
+fn scale_down(ctx: &mut TestContext<'_>) -> Result<()> {
+    ctx.expect_claim_deletions(&["data-demo-3", "data-demo-4"]);
+    workload::prepare(ctx, 5)?;
+    let workload = Workload::start(ctx)?;
+    set_broker_count(ctx, 3)?;
+    for number in 0..10 {
+        ctx.apply(&topic(&format!("meanwhile-{number}"), "partitions: 3, replicas: 3"))?;
+    }
+    let elapsed = wait_for_three_brokers(ctx)?;
+    ctx.record("left_s", elapsed.as_secs_f64());
+    for number in 0..10 {
+        ctx.wait_for_ready(
+            "topic.klamm.io",
+            &format!("meanwhile-{number}"),
+            "True",
+            SHORT_TIMEOUT,
+        )?;
+    }
+    workload.finish_within(ctx, PAUSE_MAX)
+}
+
+/// Waits until the first three brokers have all, and nothing is left of the others; gives how long these took to go.
+fn wait_for_three_brokers(ctx: &TestContext<'_>) -> Result<Duration> {
+    let elapsed = wait_until_stable(ctx, 3)?;
+    let ids: Vec<i64> = replica_counts(ctx)?.into_iter().map(|(id, _)| id).collect();
+    ensure!(ids == [0, 1, 2], "{ids:?} are registered");
+    wait_until("the volumes of those that left are gone", SHORT_TIMEOUT, || {
+        let output = ctx.kubectl(&["get", "pvc", "-o", "name"])?;
+        Ok((output.lines().count() == 3).then_some(()))
+    })?;
+    wait_until_healthy(ctx, 3)?;
+    Ok(elapsed)
+}
+
+fn cancel_scale_down(ctx: &mut TestContext<'_>) -> Result<()> {
+    prepare_with_ballast(ctx, 5)?;
+    let before = ctx.pod_uids("demo")?;
+    let workload = Workload::start(ctx)?;
+    set_broker_count(ctx, 3)?;
+    cancel(ctx, &before)?;
+    workload.finish_within(ctx, PAUSE_MAX)
+}
+
+/// Declares five brokers again once the last ones have begun to leave: the pods of `before` all stay.
+fn cancel(ctx: &TestContext<'_>, before: &[(String, String)]) -> Result<()> {
+    wait_until("they have given some replicas away", REASSIGN_TIMEOUT, || {
+        let counts: Vec<i64> =
+            replica_counts(ctx).unwrap_or_default().iter().map(|it| it.1).collect();
+        let object = ctx.get(KIND, "demo")?;
+        let mut brokers = object["status"]["brokers"].as_array().into_iter().flatten();
+        let is_uneven =
+            counts.first().zip(counts.last()).is_some_and(|(first, last)| first - last > 4);
+        Ok((is_uneven && brokers.any(|it| it["state"] == "Leaving")).then_some(()))
+    })?;
+    set_broker_count(ctx, 5)?;
+    wait_until("all of them take more, and have equal shares", REASSIGN_TIMEOUT, || {
+        let all = brokers(ctx).unwrap_or_default();
+        let uncordoned = all.iter().filter(|it| it["cordoned"] == false);
+        let counts: Vec<i64> = uncordoned.filter_map(|it| it["replicas"].as_i64()).collect();
+        let is_even = counts.iter().all(|a| counts.iter().all(|b| a - b <= 1));
+        Ok((counts.len() == 5 && is_even).then_some(()))
+    })
+    .with_context(|| format!("{:?}", replica_counts(ctx)))?;
+    // Replicas that are on their way are there twice, and no topic has more for that.
+    let events = ctx.events("demo")?;
+    ensure!(!events.iter().any(|it| it.starts_with("ScaleDownRefused")), "{events:#?}");
+    wait_until_stable(ctx, 5)?;
+    let after = ctx.pod_uids("demo")?;
+    ensure!(before == after, "somebody went: {before:?}, {after:?}");
+    Ok(())
+}
+
+fn reject_scale_down(ctx: &mut TestContext<'_>) -> Result<()> {
+    workload::prepare(ctx, 3)?;
+    let (before, counts) = (ctx.pod_uids("demo")?, replica_counts(ctx)?);
+    set_broker_count(ctx, 2)?;
+    wait_until_rejected(ctx)?;
+    // That nothing happens cannot be waited for: an operator that went on would have begun by then.
+    std::thread::sleep(Duration::from_secs(10));
+    ensure!(
+        ctx.pod_uids("demo")? == before && replica_counts(ctx)? == counts,
+        "something was moved"
+    );
+    set_broker_count(ctx, 3)?;
+    ctx.wait_for_ready(KIND, "demo", "True Available", SHORT_TIMEOUT).map(drop)
+}
+
+fn wait_until_rejected(ctx: &TestContext<'_>) -> Result<()> {
+    wait_until("it is refused", SHORT_TIMEOUT, || {
+        let stalled = ctx.condition(KIND, "demo", "Stalled")?;
+        Ok((stalled == "True ScaleDownRefused").then_some(()))
+    })
+}
+
+/// A broker that left and whose volume was kept begins anew on it.
+fn reuse_retained_volume(ctx: &mut TestContext<'_>) -> Result<()> {
+    workload::prepare(ctx, 4)?;
+    let retain = "{\"spec\":{\"storage\":{\"onScaleDown\":\"Retain\"}}}";
+    ctx.kubectl(&["patch", KIND, "demo", "--type=merge", "-p", retain])?;
+    let workload = Workload::start(ctx)?;
+    set_broker_count(ctx, 3)?;
+    wait_until_stable(ctx, 3)?;
+    ensure!(requested_sizes(ctx)?.len() == 4, "its volume is gone");
+    set_broker_count(ctx, 4)?;
+    wait_until("it has its share", REASSIGN_TIMEOUT, || {
+        let counts = replica_counts(ctx).unwrap_or_default();
+        Ok((counts.len() == 4 && counts.iter().all(|(_, replicas)| *replicas > 0)).then_some(()))
+    })?;
+    wait_until_stable(ctx, 4)?;
+    workload.finish_within(ctx, PAUSE_MAX)
+}
+
+/// Who votes on the metadata.
+pub(super) fn voters(ctx: &TestContext<'_>) -> Result<Vec<i64>> {
+    let voter = |it: &Value| it["id"].as_i64().filter(|_| it["voter"] == true);
+    Ok(brokers(ctx)?.iter().filter_map(voter).collect())
+}
+
+fn remove_voter_pool(ctx: &mut TestContext<'_>) -> Result<()> {
+    const FIRST: &str = "{name: a, replicas: 3, firstId: 0}";
+    const SECOND: &str = "{name: b, replicas: 3, firstId: 100}";
+    let cluster_yaml =
+        |pools: &str| cluster("demo", 3).replace("replicas: 3", &format!("nodePools: [{pools}]"));
+    ctx.expect_claim_deletions(&["data-demo-a-0", "data-demo-a-1", "data-demo-a-2"]);
+    workload::prepare_with(ctx, &cluster_yaml(&format!("{FIRST}, {SECOND}")))?;
+    let before = voters(ctx)?;
+    ensure!(before == [0, 1, 2], "{before:?} vote");
+    let workload = Workload::start(ctx)?;
+    ctx.apply(&cluster_yaml(SECOND))?;
+    let elapsed = wait_until_stable(ctx, 3)?;
+    ctx.record("left_s", elapsed.as_secs_f64());
+    let after = voters(ctx)?;
+    ensure!(after == [100, 101, 102], "{after:?} vote");
+    let pods = ctx.pod_uids("demo")?;
+    ensure!(pods.iter().all(|(name, _)| name.starts_with("demo-b-")), "{pods:?}");
+    workload.finish_within(ctx, PAUSE_MAX)
+}
+
+/// What each volume claim asks for.
+fn requested_sizes(ctx: &TestContext<'_>) -> Result<Vec<String>> {
+    let claims = ctx.env().json(&["-n", ctx.namespace(), "get", "pvc"])?;
+    let size =
+        |it: &Value| Some(it["spec"]["resources"]["requests"]["storage"].as_str()?.to_owned());
+    Ok(claims["items"].as_array().into_iter().flatten().filter_map(size).collect())
+}
+
+fn resize_volumes(ctx: &mut TestContext<'_>) -> Result<()> {
+    workload::prepare(ctx, 3)?;
+    let before = ctx.pod_uids("demo")?;
+    let workload = Workload::start(ctx)?;
+    let size = |size: &str| {
+        let patch = format!("{{\"spec\":{{\"storage\":{{\"size\":\"{size}\"}}}}}}");
+        ctx.kubectl(&["patch", KIND, "demo", "--type=merge", "-p", &patch])
+    };
+    size("2Gi")?;
+    wait_until("each claim asks for more", SHORT_TIMEOUT, || {
+        Ok((requested_sizes(ctx)? == ["2Gi"; 3]).then_some(()))
+    })?;
+    // Something else that grows volumes has done so.
+    let grown = "{\"spec\":{\"resources\":{\"requests\":{\"storage\":\"3Gi\"}}}}";
+    ctx.kubectl(&["patch", "pvc", "data-demo-1", "-p", grown])?;
+    ensure!(size("1Gi").is_err(), "it was let shrink");
+    // Time for the operator to take the larger claim back, or to restart somebody: it must do neither.
+    std::thread::sleep(Duration::from_secs(10));
+    let current = requested_sizes(ctx)?;
+    ensure!(current == ["2Gi", "3Gi", "2Gi"], "{current:?}");
+    ctx.wait_for_ready(KIND, "demo", "True Available", SHORT_TIMEOUT)?;
+    ensure!(ctx.pod_uids("demo")? == before, "somebody was restarted");
+    workload.finish_within(ctx, PAUSE_MAX)
+}
+
+fn hibernate(ctx: &mut TestContext<'_>) -> Result<()> {
+    workload::prepare(ctx, 3)?;
+    let file = tempfile::NamedTempFile::new()?;
+    let send = |line: &str| {
+        std::fs::write(file.path(), line)?;
+        klamm(ctx, &["produce", TOPIC, "-p", "0", "--file", &file.path().display().to_string()])
+    };
+    let group_consume = ["consume", TOPIC, "--group", "bears", "--exit-at-end"];
+    send("in autumn\n")?;
+    klamm(ctx, &group_consume)?;
+    send("before the winter\n")?;
+    let set_hibernated = |is_hibernated: bool| {
+        let patch = format!("{{\"spec\":{{\"hibernated\":{is_hibernated}}}}}");
+        ctx.kubectl(&["patch", KIND, "demo", "--type=merge", "-p", &patch])
+    };
+    set_hibernated(true)?;
+    wait_until("no broker runs", READY_TIMEOUT, || {
+        Ok(ctx.pod_uids("demo")?.is_empty().then_some(()))
+    })?;
+    ctx.wait_for_ready(KIND, "demo", "False Hibernated", SHORT_TIMEOUT)?;
+    ensure!(ctx.kubectl(&["get", "pvc", "-o", "name"])?.lines().count() == 3, "a volume is gone");
+    set_hibernated(false)?;
+    let elapsed = ctx.wait_for_ready(KIND, "demo", "True", READY_TIMEOUT)?;
+    ctx.record("resumed_s", elapsed.as_secs_f64());
+    ensure!(elapsed <= Duration::from_secs(30), "it took {elapsed:?}");
+    let read = klamm(ctx, &["consume", TOPIC, "--exit-at-end"])?;
+    ensure!(read == "in autumn\nbefore the winter\n", "{read:?}");
+    let read = klamm(ctx, &group_consume)?;
+    ensure!(read == "before the winter\n", "the group did not go on where it was: {read:?}");
+    Ok(())
+}

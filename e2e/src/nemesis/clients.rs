@@ -1,0 +1,197 @@
+//! The clients of a run, and who listens to them: producers that never pause, one that asks for too much, a
+//! reader of everything, a group that commits.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+
+use super::checker::{CheckReport, Checker, ClientId, Violation};
+use crate::history::{HistoryClient, HistoryEvent, ProducerOptions, now_us};
+use crate::process::{Process, wait_until};
+
+const GROUP: &str = "auditors";
+const PRODUCERS: u8 = 2;
+/// The number of the producer whose records are too large.
+const OVERSIZED_PRODUCER: u8 = PRODUCERS + 1;
+const MEMBERS: usize = 2;
+/// How long clients may take to finish once all is healed.
+const TIMEOUT: Duration = Duration::from_secs(90);
+/// How often lines are looked at.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+/// All who speak, and who listens.
+pub(crate) struct Clients {
+    history_client: HistoryClient,
+    checker: Checker,
+    processes: Vec<(ClientId, Process<HistoryEvent>)>,
+    /// Where each partition ends, once it was asked.
+    end_offsets: BTreeMap<i32, i64>,
+    /// When each partition acknowledged last, and the longest pause of any, in microseconds.
+    acked_at: BTreeMap<i32, i64>,
+    longest_pause: i64,
+    /// How long each acknowledged record took, in microseconds.
+    latencies_us: Vec<u32>,
+}
+
+impl Clients {
+    /// Records per second and producer, where much shall be checked.
+    pub(crate) const RATE: u32 = 1500;
+
+    /// Starts the clients. Each producer sends so many records per second, and waits for all in sync if that `is_safe`,
+    /// else for the leader alone.
+    pub(crate) fn start(history_client: HistoryClient, rate: u32, acks_all: bool) -> Result<Self> {
+        let mut processes = Vec::new();
+        for producer in 1..=PRODUCERS {
+            let options = ProducerOptions { producer, rate, acks_all };
+            processes.push((ClientId::Producer(producer), history_client.start_producer(options)?));
+        }
+        processes.push((
+            ClientId::OversizedProducer(OVERSIZED_PRODUCER),
+            history_client.start_oversized_producer(OVERSIZED_PRODUCER)?,
+        ));
+        processes.push((ClientId::Reader(0), history_client.start_reader()?));
+        for member in 0..MEMBERS {
+            processes.push((ClientId::Member(member), history_client.start_member(GROUP, member)?));
+        }
+        let (mut checker, end_offsets) = (Checker::default(), BTreeMap::new());
+        processes.iter().for_each(|(client, _)| checker.register(*client));
+        let (acked_at, longest_pause, latencies_us) = (BTreeMap::new(), 0, Vec::new());
+        Ok(Self {
+            history_client,
+            checker,
+            processes,
+            end_offsets,
+            acked_at,
+            longest_pause,
+            latencies_us,
+        })
+    }
+
+    /// Listens for a moment.
+    pub(crate) fn poll(&mut self) {
+        std::thread::sleep(POLL_INTERVAL);
+        for (client, process) in &self.processes {
+            for timed in process.take_events() {
+                if let HistoryEvent::End { partition, offset } = timed.event {
+                    self.end_offsets.insert(partition, offset);
+                }
+                if let HistoryEvent::Acked { partition, at, latency_us, .. } = timed.event {
+                    self.latencies_us.push(latency_us);
+                    let before = self.acked_at.insert(partition, at).unwrap_or(at);
+                    self.longest_pause = self.longest_pause.max(at - before);
+                }
+                if let HistoryEvent::Failed { partition, number, error } = &timed.event {
+                    println!("a client gave up on {number} of partition {partition}: {error}");
+                }
+                self.checker.observe(*client, &timed.event);
+            }
+        }
+    }
+
+    /// How many records were acknowledged so far.
+    pub(crate) fn acked(&self) -> u64 {
+        self.checker.acked()
+    }
+
+    /// The longest time in which a partition acknowledged nothing.
+    pub(crate) fn longest_pause(&self) -> Duration {
+        Duration::from_micros(self.longest_pause.unsigned_abs())
+    }
+
+    /// How long 99 of 100 acknowledged records took at most.
+    pub(crate) fn p99(&mut self) -> Duration {
+        self.latencies_us.sort_unstable();
+        let index = self.latencies_us.len() * 99 / 100;
+        Duration::from_micros(self.latencies_us.get(index).copied().unwrap_or(0).into())
+    }
+
+    /// Waits until all partitions acknowledge records again.
+    pub(crate) fn wait_for_acks(&mut self, timeout: Duration) -> Result<()> {
+        let since = now_us();
+        wait_until("all partitions take records", timeout, || {
+            self.poll();
+            Ok(self.acked_at.values().all(|at| *at > since).then_some(()))
+        })
+    }
+
+    /// Whether something is wrong already.
+    pub(crate) fn has_violations(&self) -> bool {
+        self.checker.has_violations()
+    }
+
+    /// Something that only the run itself can see.
+    pub(crate) fn report_violation(&mut self, violation: Violation, detail: impl fmt::Display) {
+        self.checker.report_violation(violation, detail);
+    }
+
+    /// Lets the clients finish, reads everything, and judges; `notes` is what brokers have said, should it be of use.
+    pub(crate) fn finish(mut self, broker_output: impl FnOnce() -> String) -> CheckReport {
+        if let Err(error) = self.drain() {
+            let client_output: String =
+                self.processes.iter().map(|(_, process)| process.recent_output()).collect();
+            self.report_violation(
+                Violation::Stuck,
+                format!("{error:#}\n{client_output}{}", broker_output()),
+            );
+        }
+        self.checker.finish()
+    }
+
+    fn drain(&mut self) -> Result<()> {
+        self.stop_matching(|client| {
+            matches!(client, ClientId::Producer(_) | ClientId::OversizedProducer(_))
+        })?;
+        self.processes.push((ClientId::FinalReader, self.history_client.start_final_reader()?));
+        self.wait_for_exit(|client| client == ClientId::FinalReader)?;
+        let known = self.end_offsets.len();
+        ensure!(
+            known == usize::try_from(self.history_client.partitions())?,
+            "the ends of {known} partitions are known"
+        );
+        wait_until("the group has read everything", TIMEOUT, || {
+            self.poll();
+            let reached = self.checker.group_positions();
+            let all = self.end_offsets.iter().all(|(partition, end)| {
+                *end == 0 || reached.get(partition).is_some_and(|reached| reached >= end)
+            });
+            Ok(all.then_some(()))
+        })?;
+        self.stop_matching(|client| matches!(client, ClientId::Reader(_)))
+    }
+
+    /// Closes the input of those whom this names, and waits until they have ended.
+    fn stop_matching(&mut self, filter: impl Fn(ClientId) -> bool) -> Result<()> {
+        for (client, process) in &mut self.processes {
+            if filter(*client) {
+                process.close_input();
+            }
+        }
+        self.wait_for_exit(filter)
+    }
+
+    fn wait_for_exit(&mut self, filter: impl Fn(ClientId) -> bool) -> Result<()> {
+        wait_until("clients have finished", TIMEOUT, || {
+            self.poll();
+            let mut matching = self.processes.iter_mut().filter(|(client, _)| filter(*client));
+            let all_exited = matching.try_fold(true, |all, (_, process)| {
+                process.is_running().map(|is_running| all && !is_running)
+            })?;
+            Ok(all_exited.then_some(()))
+        })?;
+        for (client, process) in &mut self.processes {
+            if filter(*client) {
+                let status = process.wait(TIMEOUT)?;
+                let name = process.name();
+                ensure!(
+                    status.success(),
+                    "{name} ended with {status}\n{}",
+                    process.recent_output()
+                );
+            }
+        }
+        self.poll();
+        Ok(())
+    }
+}

@@ -1,0 +1,101 @@
+//! Brokers that are too many give away what they hold and lose their votes; only then they are stopped and forgotten. A step
+//! at each look.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use client::admin::{BrokerDetails, DrainMode};
+use client::cluster::split_address;
+use client::{Admin, Error, TopicPartition};
+
+/// The topics that brokers create themselves.
+const INTERNAL_TOPICS: [&str; 3] =
+    ["__consumer_offsets", "__schema_registry", "__transaction_state"];
+
+/// Gives each of `heirs` a vote, if any of `leaving` has one to lose. Says so while one of them is not there, for people.
+///
+/// # Errors
+/// When nobody answers.
+pub(super) async fn add_replacement_voters(
+    admin: &Admin,
+    leaving: &BTreeSet<i32>,
+    new_voters: &BTreeSet<i32>,
+) -> Result<Option<String>, Error> {
+    let quorum = admin.describe_quorum().await?;
+    if !leaving.iter().any(|id| quorum.voters.contains_key(id)) {
+        return Ok(None);
+    }
+    let brokers = admin.describe_brokers().await?;
+    for voter in new_voters.iter().filter(|id| !quorum.voters.contains_key(*id)) {
+        let broker = brokers.iter().find(|broker| broker.id == *voter);
+        let (Some(broker), Some(directory)) = (broker, quorum.observers.get(voter)) else {
+            return Ok(Some(format!("replacing quorum voters: waiting for node {voter} to join")));
+        };
+        admin.add_voter(*voter, *directory, split_address(&broker.address)?).await?;
+    }
+    Ok(None)
+}
+
+/// Has the brokers `leaving` give away what they hold, and takes their votes once they have. Says what is left before they
+/// may be stopped, for people.
+///
+/// # Errors
+/// When nobody answers.
+pub async fn drain(admin: &Admin, leaving: &BTreeSet<i32>) -> Result<Option<String>, Error> {
+    let brokers = admin.describe_brokers().await?;
+    let (draining, remaining): (Vec<_>, Vec<_>) =
+        brokers.iter().partition(|broker| leaving.contains(&broker.id));
+    for broker in draining.iter().filter(|broker| broker.drain != DrainMode::All) {
+        admin.drain_broker(broker.id, DrainMode::All).await?;
+    }
+    let replicas: i32 = draining.iter().map(|broker| broker.replicas).sum();
+    if replicas > 0 {
+        let remaining: Vec<i32> = remaining.iter().map(|broker| broker.id).collect();
+        for topic in INTERNAL_TOPICS {
+            shrink_internal_topic(admin, topic, &remaining).await?;
+        }
+        return Ok(Some(progress_message(leaving, replicas, &draining)));
+    }
+    for broker in draining.iter().filter(|broker| broker.is_voter) {
+        admin.remove_voter(broker.id).await?;
+    }
+    Ok(None)
+}
+
+fn progress_message(leaving: &BTreeSet<i32>, replicas: i32, draining: &[&BrokerDetails]) -> String {
+    let ids = leaving.iter().map(i32::to_string).collect::<Vec<_>>().join(", ");
+    let obstacles: BTreeSet<&String> =
+        draining.iter().flat_map(|broker| &broker.obstacles).collect();
+    let summary = format!("brokers {ids} are being drained: {replicas} replicas are left");
+    match obstacles.first() {
+        None => summary,
+        Some(obstacle) => format!(
+            "{summary}; {obstacle}; hint: if a topic has more replicas than the remaining brokers, \
+             run `klamm topic set-replicas TOPIC --to COUNT`"
+        ),
+    }
+}
+
+/// Has the internal topic no more replicas than brokers will be left.
+async fn shrink_internal_topic(
+    admin: &Admin,
+    internal: &str,
+    remaining: &[i32],
+) -> Result<(), Error> {
+    let metadata = admin.topics(Some(&[internal.to_owned()])).await?;
+    let Some(topic) = metadata.topics.get(internal) else { return Ok(()) };
+    let ongoing = admin.list_reassignments().await?;
+    let mut reassignments = BTreeMap::new();
+    for (index, partition) in &topic.partitions {
+        let name = TopicPartition::new(internal, *index);
+        let is_retained = |id: &i32| remaining.contains(id) && partition.isr.contains(id);
+        let retained: Vec<i32> = partition.replicas.iter().copied().filter(is_retained).collect();
+        let has_too_many = partition.replicas.len() > remaining.len();
+        if has_too_many && !retained.is_empty() && !ongoing.contains_key(&name) {
+            reassignments.insert(name, Some(retained));
+        }
+    }
+    if !reassignments.is_empty() {
+        admin.alter_reassignments(&reassignments).await?;
+    }
+    Ok(())
+}

@@ -1,0 +1,239 @@
+//! An uninstall: every resource is let go, so that nothing waits for an operator that is no more.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use crds::{Kind, Resource, Topic};
+use k8s_openapi::api::apps::v1::Deployment;
+use kube::Client;
+use kube::api::{Api, ListParams, Patch, PatchParams};
+use world::World;
+use world::clock::LocalFuture;
+
+use super::lease::{self, LEASE_DURATION, Leadership, ObservedLease, RETRY_PERIOD};
+use super::write::{decode_resource, resource_api};
+use super::{Options, Writer, has_finalizer};
+
+/// Resources of one page of a list: that many are held at once.
+const PAGE_SIZE: u32 = 100;
+/// How long the lease is waited for: an operator that was stopped is over by then.
+const LEASE_TIMEOUT: Duration = Duration::from_secs(30);
+/// How often a resource that others change meanwhile is tried.
+const MAX_ATTEMPTS: u32 = 10;
+/// The pause between two tries.
+const RETRY_BACKOFF: Duration = Duration::from_millis(200);
+
+/// Takes the finalizers of all resources off, under the lease: an operator that still runs does not put them back
+/// meanwhile. Clusters run on and keep their data; an operator that is installed later takes everything up again.
+/// Says how many were let go.
+///
+/// # Errors
+/// No way to the API server, a right that is missing, or an operator that still runs.
+pub fn remove_finalizers(world: World, options: Options) -> LocalFuture<Result<usize, String>> {
+    Box::pin(async move { remove_under_lease(&world, &options).await })
+}
+
+/// Scales the operator's Deployment to zero, then does as [`release`]. It runs with the operator's own permissions, so it
+/// skips a watched namespace in which those are gone, as they are once the namespace is deleted.
+///
+/// # Errors
+/// As [`release`], or the Deployment cannot be scaled.
+pub fn stop_and_remove_finalizers(
+    world: World,
+    mut options: Options,
+    deployment: String,
+) -> LocalFuture<Result<usize, String>> {
+    Box::pin(async move {
+        let client = connect().await?;
+        let deployments: Api<Deployment> = Api::namespaced(client.clone(), &options.namespace);
+        let patch = Patch::Merge(serde_json::json!({ "spec": { "replicas": 0 } }));
+        match deployments.patch_scale(&deployment, &PatchParams::default(), &patch).await {
+            Err(kube::Error::Api(status)) if status.code == 404 => {}
+            other => drop(other.map_err(|error| format!("Deployment {deployment}: {error}"))?),
+        }
+        let mut accessible = Vec::new();
+        for namespace in &options.namespaces {
+            let topics: Api<Topic> = Api::namespaced(client.clone(), namespace);
+            match topics.list(&ListParams::default().limit(1)).await {
+                Err(kube::Error::Api(status)) if status.code == 403 => {
+                    tracing::warn!(namespace, "the operator has no access; skipping the namespace");
+                }
+                _ => accessible.push(namespace.clone()),
+            }
+        }
+        // An empty list would mean all namespaces.
+        if accessible.is_empty() && !options.namespaces.is_empty() {
+            return Ok(0);
+        }
+        options.namespaces = accessible;
+        remove_under_lease(&world, &options).await
+    })
+}
+
+async fn connect() -> Result<Client, String> {
+    let client = super::kubeconfig::client().await;
+    client.map_err(|error| format!("cannot connect to a Kubernetes API server: {error}"))
+}
+
+async fn remove_under_lease(world: &World, options: &Options) -> Result<usize, String> {
+    let client = connect().await?;
+    let leadership = Leadership::new(world.clone());
+    let Options { namespace, lease, identity, .. } = options;
+    let is_leader: Rc<dyn Fn() -> bool> = match acquire_lease(&client, options, &leadership).await?
+    {
+        LeaseState::Acquired => {
+            let leadership = leadership.clone();
+            Rc::new(move || leadership.is_leader())
+        }
+        LeaseState::NamespaceGone => {
+            return remove_all_finalizers(&client, world, options, Rc::new(|| true)).await;
+        }
+    };
+    let removed = tokio::select! {
+        biased;
+        removed = remove_all_finalizers(&client, world, options, is_leader) => removed,
+        () = lease::run_election(client.clone(), namespace, lease, identity, &leadership) => unreachable!("it is kept for ever"),
+    };
+    lease::release(client, namespace, lease, identity, &leadership).await;
+    removed
+}
+
+/// Whose the lease is.
+enum LeaseState {
+    /// Ours, from now on.
+    Acquired,
+    /// Its namespace is gone, or goes: nobody can have it.
+    NamespaceGone,
+}
+
+async fn acquire_lease(
+    client: &Client,
+    options: &Options,
+    leadership: &Leadership,
+) -> Result<LeaseState, String> {
+    let Options { namespace, lease, identity, .. } = options;
+    let (mut observed, mut waited) = (ObservedLease::default(), Duration::ZERO);
+    loop {
+        match lease::try_acquire_or_renew(
+            client.clone(),
+            namespace,
+            lease,
+            identity,
+            &mut observed,
+            leadership,
+        )
+        .await
+        {
+            Ok(()) if leadership.is_leader() => return Ok(LeaseState::Acquired),
+            // Of two who write it at once one is refused.
+            Ok(()) => {}
+            Err(kube::Error::Api(status)) if status.code == 409 => {}
+            Err(kube::Error::Api(status)) if is_namespace_gone(&status) => {
+                return Ok(LeaseState::NamespaceGone);
+            }
+            Err(error) => return Err(format!("lease {namespace}/{lease}: {error}")),
+        }
+        if waited > LEASE_TIMEOUT.max(LEASE_DURATION) {
+            let holder = observed.holder.unwrap_or_default();
+            return Err(format!(
+                "{holder} is still running and holds the lease {namespace}/{lease}; hint: stop it \
+                 first, for example with kubectl -n {namespace} scale deployment --all \
+                 --replicas=0"
+            ));
+        }
+        leadership.world().clock.sleep(RETRY_PERIOD).await;
+        waited += RETRY_PERIOD;
+    }
+}
+
+/// Whether a lease could not be made because there is no place for one.
+fn is_namespace_gone(status: &kube::core::Status) -> bool {
+    let is_terminating = || {
+        let causes = status.details.as_ref().map(|it| it.causes.as_slice()).unwrap_or_default();
+        causes.iter().any(|cause| cause.reason == "NamespaceTerminating")
+    };
+    status.code == 404 || status.code == 403 && is_terminating()
+}
+
+pub(super) async fn remove_all_finalizers(
+    client: &Client,
+    world: &World,
+    options: &Options,
+    is_leader: Rc<dyn Fn() -> bool>,
+) -> Result<usize, String> {
+    let writer = Writer::new(client.clone(), is_leader);
+    let mut removed = 0;
+    for namespace in super::run::scopes(options) {
+        let scope =
+            NamespaceScope { client, world, writer: &writer, namespace: namespace.as_deref() };
+        // A Cluster goes last, because the other kinds belong to it.
+        for kind in Kind::ALL.into_iter().rev() {
+            removed += scope.remove_for_kind(kind).await?;
+        }
+    }
+    Ok(removed)
+}
+
+/// Resources of one namespace, or of all.
+struct NamespaceScope<'a> {
+    client: &'a Client,
+    world: &'a World,
+    writer: &'a Writer,
+    namespace: Option<&'a str>,
+}
+
+impl NamespaceScope<'_> {
+    /// Lets all of one kind go, page by page.
+    async fn remove_for_kind(&self, kind: Kind) -> Result<usize, String> {
+        let api = resource_api(self.client, self.namespace, kind);
+        let list_error = |error| format!("{} cannot be listed: {error}", kind.plural());
+        let (mut removed, mut page) = (0, ListParams::default().limit(PAGE_SIZE));
+        loop {
+            let response = match api.list(&page).await {
+                // The pages took longer than the API server keeps them: those that are left, from the first.
+                Err(kube::Error::Api(status)) if status.code == 410 => {
+                    page = ListParams::default().limit(PAGE_SIZE);
+                    continue;
+                }
+                // Without the kind there is nothing of it.
+                Err(kube::Error::Api(status)) if status.code == 404 => return Ok(removed),
+                response => response.map_err(list_error)?,
+            };
+            for object in &response.items {
+                let wrap = decode_resource(kind, object)?;
+                if has_finalizer(&wrap) {
+                    self.remove_one(wrap).await?;
+                    removed += 1;
+                }
+            }
+            match response.metadata.continue_.filter(|token| !token.is_empty()) {
+                Some(token) => page = page.continue_token(&token),
+                None => return Ok(removed),
+            }
+        }
+    }
+
+    /// Others may change it meanwhile: then it is read again.
+    async fn remove_one(&self, mut current: Resource) -> Result<(), String> {
+        let key = current.key();
+        let api = resource_api(self.client, Some(&key.namespace), key.kind);
+        let mut attempts = 0;
+        loop {
+            let Err(error) = self.writer.set_finalizer(&current, false).await else {
+                return Ok(());
+            };
+            attempts += 1;
+            if attempts == MAX_ATTEMPTS {
+                return Err(error.to_string());
+            }
+            self.world.clock.sleep(RETRY_BACKOFF).await;
+            match api.get_opt(&key.name).await.map_err(|error| format!("{key}: {error}"))? {
+                Some(latest) => current = decode_resource(key.kind, &latest)?,
+                None => return Ok(()),
+            }
+            if !has_finalizer(&current) {
+                return Ok(());
+            }
+        }
+    }
+}

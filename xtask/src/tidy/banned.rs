@@ -1,0 +1,35 @@
+//! Words that do not belong into the repository.
+
+use super::{Source, Violation};
+
+pub(super) fn check(sources: &[Source]) -> Vec<Violation> {
+    let mut violations = Vec::new();
+    // Spelled apart, so that this file does not find itself.
+    let unfinished = ["TO", "DO"].concat();
+    let markers = [["FIX", "ME"].concat(), ["XX", "X:"].concat(), ["#[ign", "ore"].concat()];
+    for source in sources.iter().filter(|source| source.path.ends_with(".rs")) {
+        for (number, line) in source.text.lines().enumerate() {
+            let location = || format!("{}:{}", source.path, number + 1);
+            if line.contains(&format!("{unfinished}:")) || line.contains(&format!("{unfinished} "))
+            {
+                violations.push(Violation::new(
+                    location(),
+                    "give it an issue number, as (#12), or do it",
+                ));
+            }
+            if markers.iter().any(|marker| line.contains(marker.as_str())) {
+                violations.push(Violation::new(location(), "do it, or write an issue"));
+            }
+            if line.contains(&format!("{}!", "select")) && !line.trim_start().starts_with("//") {
+                let body = source.text.lines().nth(number + 1).unwrap_or_default();
+                if !line.contains("biased") && !body.contains("biased") {
+                    violations.push(Violation::new(
+                        location(),
+                        "begin select! with `biased;` (the storm)",
+                    ));
+                }
+            }
+        }
+    }
+    violations
+}
